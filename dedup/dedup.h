@@ -23,10 +23,10 @@ typedef struct tf_dedup_stream tf_dedup_stream;
 
 typedef struct tf_dedup_counts {
     uint64_t surely_new; /* decided by the filter */
-    uint64_t maybe;      /* the filter said maybe: decided by the window */
+    uint64_t maybe;      /* hits of the filter, mostly second copies: checked by the window */
     uint64_t maybe_new;  /* of these: new after all */
-    uint64_t unsure;     /* the filter had rotated past what the stream holds: decided by the window */
-    uint64_t repeats;    /* second copies, whether the filter was asked or not */
+    uint64_t unsure;     /* the filter may have forgotten the seq: decided by the window */
+    uint64_t repeats;    /* second copies, whatever the filter said */
 } tf_dedup_counts;
 
 /* The filter of a process. Errors as tf_bloom_new. It must outlive its streams; mem must outlive it. */

@@ -40,7 +40,7 @@ static int give_up(int fd)
     return -1;
 }
 
-static int bound_socket(const tf_address *address, int type)
+static int bound_socket(const tf_address *address, int type, bool is_early)
 {
     int on = 1;
     int fd = tf_os->socket(address->u.any.sa_family, type, 0);
@@ -55,37 +55,51 @@ static int bound_socket(const tf_address *address, int type)
         tf_os->setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on)) != 0) {
         return give_up(fd);
     }
+    const bool is_awaited = is_early && !tf_address_is_here(address);
+    if (is_awaited && tf_os->setsockopt(fd, IPPROTO_IP, IP_FREEBIND, &on, sizeof(on)) != 0) { /* for IPv6 too */
+        return give_up(fd);
+    }
     return tf_os->bind(fd, &address->u.any, address->len) == 0 ? fd : give_up(fd);
 }
 
 int tf_bind_tcp(const tf_address *address)
 {
-    return bound_socket(address, SOCK_STREAM);
+    return bound_socket(address, SOCK_STREAM, false);
 }
 
-int tf_listen_tcp(const tf_address *address)
+static int listening_socket(const tf_address *address, bool is_early)
 {
-    int fd = tf_bind_tcp(address);
+    int fd = bound_socket(address, SOCK_STREAM, is_early);
     if (fd < 0) {
         return -1;
     }
     return tf_os->listen(fd, TF_BACKLOG) == 0 ? fd : give_up(fd);
 }
 
-int tf_listen_udp(const tf_address *address)
+int tf_listen_tcp(const tf_address *address)
 {
-    return bound_socket(address, SOCK_DGRAM);
+    return listening_socket(address, false);
 }
 
-static int pair_once(const tf_address *address, int *tcp, int *udp, tf_address *bound)
+int tf_listen_tcp_early(const tf_address *address)
+{
+    return listening_socket(address, true);
+}
+
+int tf_listen_udp(const tf_address *address)
+{
+    return bound_socket(address, SOCK_DGRAM, false);
+}
+
+static int pair_once(const tf_address *address, bool is_early, int *tcp, int *udp, tf_address *bound)
 {
     int error = 0;
-    int stream = tf_listen_tcp(address);
+    int stream = listening_socket(address, is_early);
     if (stream < 0) {
         return errno;
     }
     error = tf_os->getsockname(stream, bound) == 0 ? 0 : errno;
-    int datagram = error == 0 ? tf_listen_udp(bound) : -1;
+    int datagram = error == 0 ? bound_socket(bound, SOCK_DGRAM, is_early) : -1;
     if (datagram < 0) {
         error = error != 0 ? error : errno;
         (void)tf_os->close(stream);
@@ -96,15 +110,25 @@ static int pair_once(const tf_address *address, int *tcp, int *udp, tf_address *
     return 0;
 }
 
-int tf_listen_pair(const tf_address *address, int *tcp, int *udp, tf_address *bound)
+static int listen_pair(const tf_address *address, bool is_early, int *tcp, int *udp, tf_address *bound)
 {
     tf_address unused = {.len = 0};
     int error = EADDRINUSE;
     int tries = tf_address_port(address) == 0 ? PORT_TRIES : 1;
     for (int i = 0; i < tries && error == EADDRINUSE; i++) {
-        error = pair_once(address, tcp, udp, bound != NULL ? bound : &unused);
+        error = pair_once(address, is_early, tcp, udp, bound != NULL ? bound : &unused);
     }
     return error;
+}
+
+int tf_listen_pair(const tf_address *address, int *tcp, int *udp, tf_address *bound)
+{
+    return listen_pair(address, false, tcp, udp, bound);
+}
+
+int tf_listen_pair_early(const tf_address *address, int *tcp, int *udp, tf_address *bound)
+{
+    return listen_pair(address, true, tcp, udp, bound);
 }
 
 /* -- accepting ----------------------------------------------------------------------------------------------------- */

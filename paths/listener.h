@@ -28,13 +28,17 @@ typedef struct tf_listener_config {
 
 /* A socket that listens at the address (port 0: any free one). -1 and errno on failure. IPv6 sockets take IPv6 only. */
 TF_MUST_CHECK int tf_listen_tcp(const tf_address *address);
-/* The same, bound but not listening. */
+/* The same, but the machine need not have the address yet. The socket serves it once it appears. */
+TF_MUST_CHECK int tf_listen_tcp_early(const tf_address *address);
+/* Like tf_listen_tcp, bound but not listening. */
 TF_MUST_CHECK int tf_bind_tcp(const tf_address *address);
 /* A UDP socket bound to the address, prepared for tf_datagram_open. -1 and errno on failure. */
 TF_MUST_CHECK int tf_listen_udp(const tf_address *address);
 /* Both at once under one port number; where the address has port 0, one that is free for both. The fds are the
  * caller's. 0, or an errno. *bound (may be NULL) is the address with its port. */
 TF_MUST_CHECK int tf_listen_pair(const tf_address *address, int *tcp, int *udp, tf_address *bound);
+/* The same, but the machine need not have the address yet. */
+TF_MUST_CHECK int tf_listen_pair_early(const tf_address *address, int *tcp, int *udp, tf_address *bound);
 
 /* True if a new descriptor is one of the last few, which connections must leave to the store. */
 bool tf_descriptor_is_kept(int fd);

@@ -35,22 +35,27 @@ typedef struct tf_async_request {
 } tf_async_request;
 
 enum {
-    TF_EVENT_DONE = 40,   /* cookie, and the fields that its function names */
-    TF_EVENT_FAILED = 41, /* cookie, code, text; sent: 1 if the message may yet be stored, or the call may have run */
-    TF_EVENT_STOPPED = 42 /* the last event. code, text and sent, unless it follows a close that finished all work */
+    TF_EVENT_DONE = 40,    /* cookie, and the fields that its function names */
+    TF_EVENT_FAILED = 41,  /* cookie, code, text; sent: 1 if the message may yet be stored, or the call may have run */
+    TF_EVENT_STOPPED = 42, /* the last event. code, text and sent, unless it follows a close that finished all work */
+    TF_EVENT_WARNING = 43  /* code, and a text to log. Since release 0.8 */
 };
 
 /* == Connection ==================================================================================================== */
 
 /* Starts a client, with the URI and options of tf_relay_connect. The outcome, with the node's "id", comes when the relay
- * is reached. If that request fails, or the relay later refuses the key, the client stops.
- *   wait  no (default with a spool): the outcome comes without the relay
+ * is reached. If that request fails, or the relay later refuses the key, the client stops. With the option
+ * stop_when_refused set to no, it keeps dialling after a refusal.
+ *   wait      no (default with a spool): the outcome comes without the relay
+ *   warnings  yes: also report TF_EVENT_WARNING. Since release 0.8
  * A relay "local" that does not run is an error, unless there is a timeout or the client does not wait.
  *
  * These events have the cookie 0:
  *   TF_EVENT_CONNECTED     a route works
  *   TF_EVENT_DISCONNECTED  text. No route works, or the cause of that has changed. The client keeps dialling.
- *                          code: "wrong_host" if another key answers, or else empty
+ *                          code: "wrong_host" if another key answers, "unauthorized" after a refusal, or else empty
+ *   TF_EVENT_WARNING       code "outage": no route has worked for 2 s; once for each cause except "wrong_host".
+ *                          code "unfinished": see tf_sub_overdue
  *   TF_EVENT_REFUSED       channel, client_id, code, text. A message was refused after its outcome: it was spooled, or
  *                          had timed out. sent: it stays in the spool, or may be stored. Without a channel, an answer
  *                          could not be sent (code "failed") or a served name was lost; that fails no flush or close */
@@ -84,13 +89,16 @@ void tf_async_free(tf_async *client);
  * message is on the local disk, and "seq" is 0.
  *
  * A channel's messages keep the order of their calls. They wait in the client while there is no route or no room. Beyond
- * 64 MiB for one channel, or 1 GiB for all, they fail with "overloaded". */
+ * 64 MiB for one channel, or 1 GiB for all, they fail with "overloaded".
+ *   wait_for_room  yes: it takes its place beyond those limits too, up to 2 GiB for all. Publish more after a
+ *                  TF_EVENT_ROOM with its cookie, or after its outcome if that comes first. Since release 0.8 */
 TF_MUST_CHECK tf_err tf_async_publish(tf_async *client, const char *channel, const void *body, size_t len,
                                       const tf_async_request *request);
 
 /* Subscribes with the options of tf_peer_follow. The timeout applies until the one TF_EVENT_SUBSCRIBED. Then come
  * TF_EVENT_ACTIVITY and TF_EVENT_GAP, and the outcome when the subscription ends. A pattern reports a deleted or
  * forbidden channel as a gap, and continues. Such a gap, and one with the code "epoch", has 0 for "first" and "seq".
+ * After the failure "taken_over", discard the messages that the program has not taken; the successor gets them.
  *
  * After tf_async_cancel, it is done once its confirmations are stored or no route works. Messages that were taken can
  * still be finished, until the session ends or another subscriber takes over. */
@@ -138,6 +146,27 @@ TF_MUST_CHECK tf_err tf_async_revoke(tf_async *client, tf_local object, bool har
 void tf_async_answer(tf_async *client, uint64_t promise, const tf_payload *answer);
 void tf_async_answer_object(tf_async *client, uint64_t promise, tf_local object);
 void tf_async_reject(tf_async *client, uint64_t promise, const char *code, const char *text);
+
+/* -- for bindings that build such a client on a tf_node themselves ------------------------------------------------- */
+
+/* The arguments of one tf_peer_send. Its layout never changes. */
+typedef struct tf_batch_item {
+    const void *body;
+    size_t len;
+    tf_options_list options;
+    uint64_t cookie;
+} tf_batch_item;
+/* Like tf_peer_send, but the messages share one sync of a spool. The result applies to the first *handled of them, at
+ * least one; pass the others again. Since release 0.8. */
+TF_MUST_CHECK tf_err tf_peer_send_batch(tf_peer *peer, const char *channel, const tf_batch_item *items, size_t count,
+                                        size_t *handled);
+
+/* A takeover discards the messages that wait in the node. After this call, its TF_EVENT_ENDED also passes a pause, so
+ * that a program can discard those in its own buffer. Since release 0.8. */
+void tf_sub_expedite_takeover(tf_sub *sub);
+/* For a warning after tf_sub_done: the seq of an unfinished message that has held the position 100 messages back for a
+ * minute, or does so while the program closes. It reports one for each channel, and otherwise 0. Since release 0.8. */
+uint64_t tf_sub_overdue(tf_sub *sub, const char *channel, bool is_closing);
 
 TF_PUBLIC_END
 

@@ -2,17 +2,53 @@
 """Prints the messages of all channels that match a pattern, as JSON lines. The next run continues where it stopped.
 
     archive.py KEY URI PATTERN"""
+import contextlib
 import json
+import os
+import signal
+import stat
 import sys
+import time
 
 import twofold
 
+BATCH_SECONDS = 0.2  # the messages of this time share one sync
+
+
+def write(m: twofold.Message) -> None:
+    print(json.dumps({"channel": m.channel, "seq": m.seq, "body": m.body.decode(errors="replace")}), flush=True)
+
+
+def end_torn_line() -> None:
+    """A full disk or a power cut can leave half a line. Its message comes again."""
+    with contextlib.suppress(OSError), open(f"/dev/fd/{sys.stdout.fileno()}", "rb") as file:
+        file.seek(-1, os.SEEK_END)
+        if file.read() != b"\n":
+            print()
+
 
 def main(key: str, uri: str, pattern: str) -> None:
+    is_file = stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode)
+    if is_file:
+        end_torn_line()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     with twofold.connect(uri, identity=key) as relay:
-        for m in relay.subscribe(pattern, start="first", durable="archive"):
-            print(json.dumps({"channel": m.channel, "seq": m.seq, "body": m.body.decode(errors="replace")}), flush=True)
-            m.confirm()  # only now: after a crash, a message may be printed twice, but none is missing
+        messages = relay.subscribe(pattern, start="first", durable="archive")
+        for m in messages:
+            write(m)
+            newest = {m.channel: m}
+            end = time.monotonic() + BATCH_SECONDS
+            try:
+                with contextlib.suppress(twofold.Timeout):
+                    while is_file and (left := end - time.monotonic()) > 0:
+                        m = messages.next(left)
+                        write(m)
+                        newest[m.channel] = m
+            finally:  # also after Ctrl-C or SIGTERM
+                if is_file:
+                    os.fdatasync(sys.stdout.fileno())
+                for m in newest.values():
+                    m.confirm()  # only now: after a power cut, a message may be printed twice, but none is missing
 
 
 if __name__ == "__main__":

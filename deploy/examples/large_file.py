@@ -4,7 +4,26 @@
     large_file.py send depot maps city.map
     large_file.py receive local maps FOLDER
 
-Both wait through outages, and continue where they stopped when they are run again."""
+Both show their progress on stderr, wait through outages, and continue where they stopped when they are run again.
+`send` starts from the beginning if it had finished, if it may not read the channel, or if something else was published
+there meanwhile.
+
+The receiver collects the parts in FOLDER/.partial, and checks the file's SHA-256. It then renames the file into place
+and prints its path. Whoever can write to the channel can replace files in FOLDER, but nowhere else. Files arrive oldest
+first, so with --once a new receiver can get an outdated version.
+
+The receiver's warnings:
+
+  "bytes ... are missing", "wrong hash"
+      Parts were deleted before it read them, or were damaged on its disk. It keeps the previous version, and goes on.
+      Check that the channel's max_bytes has room for two files at each relay, and send the file again.
+  "bytes from ... on are still missing"
+      Another file has arrived, but the end of this one has not. If its sender has stopped, send it again, or delete it
+      from FOLDER/.partial.
+  "skipped message"
+      The message is not a part, or its file name is unsafe. Use the channel only for this program.
+  "No space left on device"
+      FOLDER needs room for the old and the new version. Make room, and run the receiver again."""
 import argparse
 import dataclasses
 import hashlib

@@ -1,6 +1,8 @@
+#define _GNU_SOURCE /* for secure_getenv */
 #include "library.h"
 
 #include <dlfcn.h>
+#include <stdlib.h>
 #include <string.h>
 
 typedef struct request {
@@ -47,17 +49,38 @@ typedef struct payload {
     X(uint64_t, tf_event_reference, const void *, size_t)                                                              \
     X(const char *, tf_event_copy, const void *, unsigned, const char *)
 
-#define DECLARE(result, name, ...) static result (*name)(__VA_ARGS__);
-FUNCTIONS(DECLARE)
-
 static twofold_result failure(const char *code, const char *text)
 {
     return (twofold_result){.has_failed = true, .code = strdup(code), .text = strdup(text)};
 }
 
+#ifdef TWOFOLD_STATIC
+
+#define DECLARE(result, name, ...) result name(__VA_ARGS__);
+FUNCTIONS(DECLARE)
+
 twofold_result twofold_load(void)
 {
+    return (twofold_result){.has_failed = false};
+}
+
+#else
+
+#define DECLARE(result, name, ...) static result (*name)(__VA_ARGS__);
+FUNCTIONS(DECLARE)
+
+/* The variable may be meant for an older Python package, so the loader's own choice comes first. */
+static void *open_library(void)
+{
+    const char *path = secure_getenv("TWOFOLD_LIBRARY");
     void *library = dlopen("libtwofold.so.0", RTLD_NOW);
+    const bool is_usable = library != NULL && dlsym(library, "tf_async_open") != NULL;
+    return is_usable || path == NULL || path[0] == '\0' ? library : dlopen(path, RTLD_NOW);
+}
+
+twofold_result twofold_load(void)
+{
+    void *library = open_library();
 #define LOAD(result, name, ...)                                                                                        \
     if (library == NULL || ((name) = dlsym(library, #name)) == NULL) {                                                 \
         return failure("no_library", dlerror());                                                                       \
@@ -65,6 +88,8 @@ twofold_result twofold_load(void)
     FUNCTIONS(LOAD)
     return (twofold_result){.has_failed = false};
 }
+
+#endif
 
 /* For the verbs that cannot fail. */
 static void notify(void *client, const twofold_command *c, const char *const *words, const payload *body)
@@ -177,6 +202,7 @@ twofold_event twofold_pull(uintptr_t client)
     case EVENT_ACTIVITY:
         to.history = tf_event_number(from, "history");
         to.timestamp_ms = tf_event_number(from, "timestamp_ms");
+        to.expires_ms = tf_event_number(from, "expires_ms");
         to.source_seq = tf_event_number(from, "source_seq");
         to.source_time = to.source_seq != 0 ? tf_event_number(from, "source_time") : 0;
         to.channel = bytes_of(from, "channel");

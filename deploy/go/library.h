@@ -15,12 +15,14 @@ enum {
     EVENT_SUBSCRIBED = 6,
     EVENT_ACTIVITY = 7,
     EVENT_GAP = 8,
+    EVENT_ROOM = 14,
     EVENT_PUBLISHED = 17,
     EVENT_CALLED = 30,
     EVENT_DROPPED = 31,
     EVENT_DONE = 40,
     EVENT_FAILED = 41,
-    EVENT_STOPPED = 42
+    EVENT_STOPPED = 42,
+    EVENT_WARNING = 43
 };
 
 typedef enum twofold_verb {
@@ -77,7 +79,7 @@ typedef struct twofold_event {
     uintptr_t handle; /* 0: there is no event */
     int kind;
     bool duplicate, sent, has_receipt;
-    uint64_t cookie, seq, first, history, timestamp_ms, source_seq, source_time;
+    uint64_t cookie, seq, first, history, timestamp_ms, expires_ms, source_seq, source_time;
     uint64_t object, references, promise, timeout_ms;
     twofold_bytes channel, body, meta, id, client_id, sender, fingerprint, method, code, text;
 } twofold_event;

@@ -1,3 +1,5 @@
+//go:build cgo
+
 package twofold
 
 import (
@@ -27,8 +29,25 @@ func Spool(directory string) Option { return With("spool", directory) }
 // NoWait lets Connect return before the relay is reached.
 func NoWait() Option { return With("wait", "no") }
 
+// KeepDialling makes a connection treat a refusal of its key as an outage, instead of stopping for
+// good. Connect then waits through a refusal too.
+func KeepDialling() Option { return With("stop_when_refused", "no") }
+
 // OnState gives Connect a function that is told of each change of the connection's State.
-func OnState(report func(State)) Option { return Option{name: "OnState", local: report} }
+// By default, an outage is logged after two seconds.
+func OnState(report func(State)) Option {
+	var withCode func(State, string)
+	if report != nil {
+		withCode = func(state State, _ string) { report(state) }
+	}
+	return Option{name: "OnState", local: withCode}
+}
+
+// OnStateWithCode replaces OnState, and also passes the error's code, such as "unauthorized".
+// The code is empty in an ordinary outage.
+func OnStateWithCode(report func(state State, code string)) Option {
+	return Option{name: "OnStateWithCode", local: report}
+}
 
 // OnRefusal gives Connect a function for messages that are refused after their publish has
 // returned, because they were spooled or had timed out. By default, these are logged. It is
@@ -54,6 +73,10 @@ func Expires(at time.Time) Option { return With("expires_ms", strconv.FormatInt(
 
 // Priority sets how the channel of a publish shares a slow link: "high", "normal" or "low".
 func Priority(class string) Option { return With("priority", class) }
+
+// WaitForRoom makes PublishAsync block while its channel's queue is full, instead of failing with
+// "overloaded". The message keeps its place in the order. It needs libtwofold 0.8.
+func WaitForRoom() Option { return With("wait_for_room", "yes") }
 
 // Receipt makes a publish wait for every route, and fill in Ack.Receipt.
 func Receipt() Option { return With("receipt", "yes") }

@@ -182,16 +182,18 @@ func (r *requests) unwatch(cookie C.uint64_t, request *request) {
 	}
 }
 
-func (r *requests) answer(cookie C.uint64_t, isOutcome bool) listener {
+func (r *requests) answer(cookie C.uint64_t, kind C.int) listener {
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	request := r.open[cookie]
 	if request == nil {
 		return nil
 	}
-	request.answered = true
-	r.unwatch(cookie, request)
-	if isOutcome {
+	if kind != C.EVENT_ROOM { // such a publish can still be cancelled
+		request.answered = true
+		r.unwatch(cookie, request)
+	}
+	if kind == C.EVENT_DONE || kind == C.EVENT_FAILED {
 		delete(r.open, cookie)
 	}
 	return request.listener
@@ -200,13 +202,13 @@ func (r *requests) answer(cookie C.uint64_t, isOutcome bool) listener {
 func (r *requests) dispatch(e *event) {
 	if e.kind == C.EVENT_FAILED {
 		r.fail(e.cookie, errorOf(e))
-	} else if to := r.answer(e.cookie, e.kind == C.EVENT_DONE); to != nil {
+	} else if to := r.answer(e.cookie, e.kind); to != nil {
 		to.take(e)
 	}
 }
 
 func (r *requests) fail(cookie C.uint64_t, err error) {
-	if to := r.answer(cookie, true); to != nil {
+	if to := r.answer(cookie, C.EVENT_FAILED); to != nil {
 		to.fail(err)
 	}
 }

@@ -20,7 +20,8 @@ type Call struct {
 	References []*Reference
 }
 
-// A Handler answers one call, on a goroutine of its own. The context has the caller's deadline.
+// A Handler answers one call, on a goroutine of its own. The context has the caller's deadline,
+// and ends once the connection has stopped for good, after the wait of its Close.
 // An *Error that the program has created reaches the caller. Any other error, including that of a
 // nested call, is logged, and the caller gets the code "failed". The same goes for a panic
 // or runtime.Goexit.
@@ -126,7 +127,7 @@ func (s *Server) take(e *event) {
 }
 
 func (s *Server) handle(call *Call, promise C.uint64_t, timeout time.Duration) {
-	ctx := context.Background()
+	ctx := s.relay.handling
 	if timeout != 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)

@@ -22,6 +22,7 @@ type Message struct {
 	ClientID    string    // the sender's id for it
 	Sender      string    // the node id of the sender's key
 	Time        time.Time // when it was stored
+	Expires     time.Time // zero: never. It can pass while the message waits in the client
 	SourceSeq   uint64    // after a bridge: its Seq at the source; otherwise 0
 	SourceTime  time.Time // likewise its Time
 
@@ -106,13 +107,33 @@ func (s *Subscription) Next(ctx context.Context) (*Message, error) {
 
 // Close discards the unread messages, and waits for the confirmations while a route works.
 // Messages that Next has returned can still be finished. An error tells why it had ended before.
-func (s *Subscription) Close() error {
+func (s *Subscription) Close() error { return s.Shutdown(context.Background()) }
+
+// Shutdown is like Close, but fails when the context ends. The confirmations may still be stored.
+func (s *Subscription) Shutdown(ctx context.Context) error {
 	s.lock.Lock()
 	s.closed, s.items = true, nil
 	s.lock.Unlock()
 	s.relay.cancel(s.cookie)
-	<-s.ended
-	return unlessClosed(s.cause)
+	select {
+	case <-s.ended:
+	case <-ctx.Done():
+	}
+	if isClosed(s.ended) {
+		return unlessClosed(s.cause)
+	}
+	failure := contextError(ctx).(*Error)
+	failure.Message, failure.Sent = "the last confirmations may not be stored", true
+	return failure
+}
+
+func (s *Subscription) fail(err error) {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	if errors.Is(err, &Error{Code: "taken_over"}) { // the successor gets them
+		s.items = nil
+	}
+	s.lifetime.fail(err)
 }
 
 func unlessClosed(err error) error {
@@ -188,6 +209,9 @@ func (r *Relay) readMessage(e *event) *Message {
 		SourceSeq:   uint64(e.source_seq),
 		relay:       r,
 		history:     e.history,
+	}
+	if e.expires_ms != 0 {
+		m.Expires = time.UnixMilli(int64(e.expires_ms))
 	}
 	if e.source_time != 0 {
 		m.SourceTime = time.UnixMilli(int64(e.source_time))

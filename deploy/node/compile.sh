@@ -9,8 +9,8 @@ fail() {
 }
 
 if [ $# -eq 0 ]; then
-    pkg-config --atleast-version=0.7 twofold ||
-        fail "install pkg-config and libtwofold 0.7 or later (the Debian package libtwofold-dev), or set PKG_CONFIG_PATH"
+    pkg-config --atleast-version=0.8 twofold ||
+        fail "install pkg-config and libtwofold 0.8 or later (the Debian package libtwofold-dev), or set PKG_CONFIG_PATH"
     headers=$(node -p 'path.join(process.execPath, "../../include/node")')
     [ -f "$headers/node_api.h" ] || fail "install the headers of Node.js (the Debian package libnode-dev)"
     # shellcheck disable=SC2046  # pkg-config prints several flags

@@ -13,9 +13,14 @@ export type Duration = number | string;
 /** Bytes, or a text such as "4MiB". */
 export type Size = number | string;
 
+/** `Symbol.asyncDispose`, if it is declared. */
+export type DisposeKey = SymbolConstructor extends { asyncDispose: infer Key } ? Key & symbol : never;
+/** `await using` closes it, where Node.js and TypeScript have that. */
+export type Closable = { [Key in DisposeKey]: () => Promise<void> };
+
 /** Without these, an operation waits through any outage. */
 export interface Wait {
-  /** Milliseconds until it fails with "timeout". */
+  /** Milliseconds until it fails with "timeout". 0 counts as 1, and Infinity as no limit. */
   timeout?: number;
   /** Fails it with "cancelled" and the name "AbortError". It closes a subscription or a server that is open. */
   signal?: AbortSignal;
@@ -56,6 +61,7 @@ export interface LibraryOptions {
   sessionTimeout?: Duration;
   spoolMove?: boolean;
   spoolSize?: Size;
+  /** With false, the default with a spool, a refusal of the key is an outage. Otherwise the client stops for good. */
   stopWhenRefused?: boolean;
   store?: string | false;
   storeBytes?: Size;
@@ -71,8 +77,11 @@ export interface ConnectOptions extends Wait, LibraryOptions {
   spool?: string | false;
   /** With false, which is the default with a spool, `connect` resolves before the relay is reached. */
   wait?: boolean;
-  /** Is told whether a route works, and why not, after each change. The client reconnects without limit. */
-  onState?: (state: { connected: boolean; reason: string }) => void;
+  /**
+   * Is told whether a route works, and why not, after each change. `code` is the error's, such as "unauthorized", and is
+   * absent in an ordinary outage. The default emits a warning after two seconds of an outage.
+   */
+  onState?: (state: { connected: boolean; reason: string; code?: string }) => void;
   /**
    * Is told of a spooled or timed-out message that is refused later, and, with an empty channel, of a handler's answer
    * that cannot be sent or a served name that is lost. The default emits a warning.
@@ -81,14 +90,14 @@ export interface ConnectOptions extends Wait, LibraryOptions {
 }
 
 /** A connection. It keeps the process alive only while it has a pending operation, a subscription or an object. */
-export interface Relay {
+export interface Relay extends Closable {
   /** The node id of its key. */
   readonly id: string;
   /** Whether a route works. */
   readonly connected: boolean;
   /**
    * Copies the body, and resolves when it is stored. A channel's messages keep the order of their calls. Once 64 MiB of
-   * them wait, further ones fail with "overloaded".
+   * them wait, further ones fail with "overloaded", unless they have `waitForRoom`.
    */
   publish(channel: string, body: Body, options?: PublishOptions): Promise<Ack>;
   /** Waits for all earlier publishes, or until the spool is empty. It fails after a refusal that `onRefusal` reports. */
@@ -116,7 +125,7 @@ export interface PublishOptions extends Wait {
   /** Makes the publish safe to repeat: a channel stores each id of one key once. Characters: A-Z a-z 0-9 . _ : ~ - */
   id?: string | false;
   /** Up to 16 KiB that accompany the body. */
-  meta?: Body | false;
+  meta?: Body | false | null;
   /** Subscribers skip the message this long after the call. */
   ttl?: Duration | false;
   /** Subscribers skip the message after this time. */
@@ -129,6 +138,8 @@ export interface PublishOptions extends Wait {
   create?: boolean;
   /** Waits for every route, and adds the ack's `receipt`. */
   receipt?: boolean;
+  /** Waits in order while the channel's queue is full, instead of failing. All such messages may take 2 GiB. */
+  waitForRoom?: boolean;
 }
 
 /** Says that a message is stored. */
@@ -170,10 +181,14 @@ export interface SubscribeOptions extends Wait {
  * The iteration ends when the subscription or its connection is closed, and throws after a cause such as "taken_over".
  * Leaving a `for await` closes it. Beyond a few MiB, unread messages stay at the relay.
  */
-export interface Subscription extends AsyncIterable<Message> {
+export interface Subscription extends AsyncIterable<Message>, Closable {
   /** Takes one message. A timeout or a signal ends only this wait, and loses nothing. */
   next(options?: Wait): Promise<IteratorResult<Message, undefined>>;
-  /** Discards unread messages, and waits for confirmations while a route works. Taken messages can still be finished. */
+  /**
+   * Discards unread messages, and waits for confirmations while a route works, or fails after `timeout`. Taken messages
+   * can still be finished.
+   */
+  close(options: { timeout?: number }): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -195,6 +210,8 @@ export interface Message {
   readonly sender: string;
   /** When it was stored. */
   readonly time: Date;
+  /** When it expires. That time can pass while the message waits in the client. */
+  readonly expires?: Date;
   /** After a bridge: its seq at the source. */
   readonly sourceSeq?: number;
   /** After a bridge: when the source stored it. */
@@ -258,7 +275,7 @@ export interface ServeOptions extends Wait {
 }
 
 /** Serves an object under a name. */
-export interface Server {
+export interface Server extends Closable {
   /**
    * Resolves once it or its connection is closed, and rejects if serving ends for another reason. If the program then
    * calls neither this nor `close`, its default exit code is 1. A withdrawn right only suspends serving.

@@ -68,6 +68,16 @@ static tf_http_reply post_reload(const tf_admin_config *config, const tf_http_re
     return report_reply(config->reload(config->ctx), "ok", "422 Unprocessable Content");
 }
 
+static tf_http_reply get_config(const tf_admin_config *config, const tf_http_request *request)
+{
+    (void)request;
+    const char *path = config->view->host->config_path;
+    char *file = path != NULL ? realpath(path, NULL) : NULL;
+    json_t *report = json_pack("{si so?}", "v", 1, "file", json_string(file));
+    free(file);
+    return tf_front_json_reply("200 OK", report);
+}
+
 static tf_http_reply get_metrics(const tf_admin_config *config, const tf_http_request *request)
 {
     (void)request;
@@ -102,6 +112,7 @@ static const route routes[] = {
     {.path = "/metrics", .handle = get_metrics},
     {.path = "/api/v1/status", .handle = get_status},
     {.path = "/api/v1/reload", .handle = post_reload, .is_private = true, .is_post = true},
+    {.path = "/api/v1/config", .handle = get_config, .is_private = true},
     {.path = "/refs", .handle = get_refs, .is_private = true},
 };
 
@@ -179,7 +190,7 @@ static tf_err listen_tcp(tf_admin *admin, char why[TF_WHY_MAX])
 {
     char text[TF_ADDRESS_TEXT_MAX];
     (void)tf_address_format(&admin->config.address, text);
-    admin->socket.fd = tf_listen_tcp(&admin->config.address);
+    admin->socket.fd = tf_listen_tcp_early(&admin->config.address);
     if (admin->socket.fd < 0 || tf_os->getsockname(admin->socket.fd, &admin->config.address) != 0) {
         return tf_why(why, "cannot listen for admin requests on %s: %s", text, strerror(errno));
     }

@@ -108,7 +108,8 @@ static bool put_messages(struct evbuffer *out, const tf_node *node, const tf_sum
         {"twofold_store_unchecked_channels", "Channels not yet searched for missing messages.", s->unchecked_channels},
     };
     const series space = {"twofold_store_free_bytes", "Space left for the store.", s->free_bytes};
-    bool ok = PUT_ALL(out, rows) && (s->is_shared || put_all(out, &space, 1)) &&
+    const bool is_unknown = s->is_shared && s->max_size == 0;
+    bool ok = PUT_ALL(out, rows) && (is_unknown || put_all(out, &space, 1)) &&
               tf_metrics_head(out, "twofold_send_refusals_total", "Refused sends and other requests.");
     for (int code = TF_REFUSAL_NONE + 1; ok && code < TF_REFUSAL_COUNT; code++) {
         ok = evbuffer_add_printf(out, "twofold_send_refusals_total{code=\"%s\"} %" PRIu64 "\n",
@@ -171,6 +172,7 @@ static bool put_whole_fleet(struct evbuffer *out, const tf_fleet *fleet)
         {"twofold_fleet_warning_peers{warning=\"metered_limit\"}", NULL, fleet->warnings[TF_WARNING_METERED_LIMIT]},
         {"twofold_fleet_warning_peers{warning=\"mqtt_dropped\"}", NULL, fleet->warnings[TF_WARNING_MQTT_DROPPED]},
         {"twofold_fleet_warning_peers{warning=\"mqtt_stranded\"}", NULL, fleet->warnings[TF_WARNING_MQTT_STRANDED]},
+        {"twofold_fleet_warning_peers{warning=\"address_missing\"}", NULL, fleet->warnings[TF_WARNING_ADDRESS_MISSING]},
     };
     const bool is_known =
         fleet->is_loaded && fleet->problem == NULL && fleet->enrolled + fleet->invitations + fleet->refusal_count > 0;

@@ -155,7 +155,9 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
     if (s.damage_is_old) {
         (void)json_object_set_new(store, "damage_is_old", json_true());
     }
-    if (s.is_shared) {
+    if (s.max_size != 0) {
+        (void)json_object_set_new(store, "max_size", json_integer(INT(s.max_size)));
+    } else if (s.is_shared) {
         (void)json_object_del(store, "free_bytes");
     }
     if (s.shortage[0] != '\0') {
@@ -264,6 +266,12 @@ static json_t *peer_json(const tf_monitor *monitor, const listed *peer)
     const char *problem = tf_monitor_uplink_problem(monitor, row);
     if (problem[0] != '\0') {
         (void)json_object_set_new(object, "uplink_problem", tf_admin_string(problem));
+    }
+    if (row->has_session) {
+        (void)json_object_set_new(object, "fanout", json_string(row->has_fanout ? "always" : "auto"));
+    }
+    if (row->fanout_problem != NULL) {
+        (void)json_object_set_new(object, "fanout_problem", json_string(row->fanout_problem));
     }
     tf_uplink_costs costs;
     if (tf_monitor_uplink_costs(monitor, row, &costs)) {

@@ -70,7 +70,8 @@ static const char *type_name(int type)
                                         [TF_EVENT_DROPPED] = "dropped",
                                         [TF_EVENT_DONE] = "done",
                                         [TF_EVENT_FAILED] = "failed",
-                                        [TF_EVENT_STOPPED] = "stopped"};
+                                        [TF_EVENT_STOPPED] = "stopped",
+                                        [TF_EVENT_WARNING] = "warning"};
     return (size_t)type < sizeof(names) / sizeof(names[0]) ? names[type] : NULL;
 }
 

@@ -13,6 +13,7 @@ set(TF_API_SOURCES
     api/async/server.c
     api/async/subscriber.c
     api/async/tasks.c
+    api/batch.c
     api/bridge.c
     api/enroll.c
     api/error.c

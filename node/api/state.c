@@ -3,6 +3,7 @@
 
 #include "node/api/new_key.h"
 #include "node/runtime/guard.h"
+#include "node/runtime/inspect.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
 #include "node/runtime/spools.h"
@@ -86,6 +87,7 @@ static field peer_field(const tf_peer *peer, const char *name)
                             {"held", .number = traffic.held},
                             {"waiting_ms", .number = is_waiting ? (stats.now - wait.since) / TF_MS : 0},
                             {"id", .text = tf_slice_str(id)},
+                            {"fanout_problem", .text = tf_slice_str(tf_peer_fanout_problem(peer))},
                             {"waiting", .text = tf_slice_str(causes[wait.cause])},
                             {"waiting_code", .text = or_empty(wait.code)},
                             {"waiting_text", .text = or_empty(wait.text)}};

@@ -14,6 +14,7 @@ extern const tf_named tf_limit_option_table[];
 extern const tf_named tf_peer_option_table[];
 extern const tf_named tf_channel_option_table[];
 extern const tf_named tf_send_option_table[];
+extern const tf_named tf_async_send_option_table[]; /* only wait_for_room */
 
 /* Like the public calls, but the options have passed tf_named_check. `uri` selects the default key and may be NULL. */
 TF_MUST_CHECK tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list options);

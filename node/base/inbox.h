@@ -15,7 +15,7 @@ typedef struct tf_inbox {
     bool outlasts_drain;   /* the owner sets it: the hub takes the handle's sends also while it drains */
     bool is_pull;          /* likewise: its sends are pulled messages, which a large channel refuses last */
     uint64_t dedup_age_ms; /* how long it keeps client ids; 0: forever, or it never had a message */
-    tf_refusal retried;    /* a temporary refusal that the handle is retrying; the owner clears it */
+    tf_refusal retried;    /* a temporary refusal that the handle is retrying, until an ack or the owner clears it */
     tf_time retried_since;
     char retried_text[TF_REFUSAL_MESSAGE_MAX + 1];
 } tf_inbox;
@@ -45,6 +45,12 @@ static inline void tf_inbox_opened(tf_inbox *inbox, uint64_t head, uint64_t dedu
     inbox->dedup_age_ms = head > 0 ? dedup_age_ms : 0;
     inbox->retried = TF_REFUSAL_NONE;
     tf_inbox_alert(inbox);
+}
+
+/* Call it when the ack arrives. By the time that the owner takes it, a later send may have been refused. */
+static inline void tf_inbox_acked(tf_inbox *inbox)
+{
+    inbox->retried = TF_REFUSAL_NONE;
 }
 
 static inline void tf_inbox_retrying(tf_inbox *inbox, tf_time now, tf_refusal refusal, tf_slice text)

@@ -37,4 +37,8 @@ typedef struct tf_limits {
 #undef TF_X
 } tf_limits;
 
+#define TF_KEEP_FOR_MAX 32u         /* names in [store] keep_for; each has a bit in a mask */
+#define TF_MQTT_INFLIGHT 256u       /* the default of [mqtt] max_inflight */
+#define TF_MQTT_INFLIGHT_MAX 10000u /* a session's record lists them all, and an ack may search them all */
+
 #endif

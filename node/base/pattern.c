@@ -44,6 +44,41 @@ bool tf_pattern_matches(tf_slice pattern, tf_slice name)
     return p == pattern.len;
 }
 
+static bool is_star_at(tf_slice pattern, size_t at)
+{
+    return at < pattern.len && pattern.data[at] == '*';
+}
+
+static bool agree_at(tf_slice a, size_t i, tf_slice b, size_t j)
+{
+    return i < a.len && j < b.len && (a.data[i] == b.data[j] || a.data[i] == '?' || b.data[j] == '?');
+}
+
+/* reached[j]: some text leads to position i of `a` and to position j of `b`. */
+bool tf_patterns_overlap(tf_slice a, tf_slice b)
+{
+    bool reached[TF_CHANNEL_NAME_MAX + 2] = {true};
+    TF_ASSERT(b.len <= TF_CHANNEL_NAME_MAX);
+    for (size_t i = 0;; i++) {
+        bool next[TF_CHANNEL_NAME_MAX + 2] = {false};
+        bool continues = false;
+        for (size_t j = 0; j <= b.len; j++) {
+            if (reached[j] && (is_star_at(a, i) || is_star_at(b, j))) { /* the * ends, or takes the other's symbol */
+                reached[j + 1] = true;
+                next[j] = true;
+                continues = true;
+            } else if (reached[j] && agree_at(a, i, b, j)) {
+                next[j + 1] = true;
+                continues = true;
+            }
+        }
+        if (i == a.len || !continues) {
+            return i == a.len && reached[b.len];
+        }
+        memcpy(reached, next, sizeof(reached));
+    }
+}
+
 size_t tf_pattern_stem_len(tf_slice pattern)
 {
     size_t stem = 0;

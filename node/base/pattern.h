@@ -12,6 +12,9 @@ bool tf_pattern_is_valid(tf_slice pattern);
 /* Steps are bounded by the product of both lengths. */
 bool tf_pattern_matches(tf_slice pattern, tf_slice name);
 
+/* True if some name matches both. `b` has at most TF_CHANNEL_NAME_MAX bytes. Steps are bounded as above. */
+bool tf_patterns_overlap(tf_slice a, tf_slice b);
+
 /* The length of the whole levels before the first wildcard, or of the pattern if it has none. Every match starts so. */
 size_t tf_pattern_stem_len(tf_slice pattern);
 

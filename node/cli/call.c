@@ -262,7 +262,7 @@ static void warn_of_unread_input(void)
 
 static int check(call *c, tf_options *o)
 {
-    const char *usage = "needs a URI, a name and a method: twofold call twofold://NODEID@HOST:PORT NAME METHOD [BODY]";
+    const char *usage = "needs a URI, a name and a method: twofold call URI NAME METHOD [BODY]";
     if (!tf_cli_operands_and_body(o, 2, c->file != NULL, usage)) {
         return TF_EXIT_USAGE;
     }

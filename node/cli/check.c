@@ -141,6 +141,10 @@ int tf_cmd_check(int argc, char **argv)
     if (!tf_options_parse(&o, tf_check_flags, argc, argv, &c)) {
         return TF_EXIT_USAGE;
     }
+    if (c.found.path == NULL && o.operand_count == 1) {
+        return tf_usage("check", "needs -c FILE, as in `twofold check -c %s`; for a store, use `twofold store check`",
+                        o.operands[0]);
+    }
     if (c.found.path == NULL || o.operand_count > 0) {
         return tf_usage("check", "name the configuration file with -c FILE; for a store, use `twofold store check`");
     }

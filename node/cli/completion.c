@@ -43,10 +43,11 @@ static choices operands_of(const tf_command *command)
 {
     const char *synopsis = command->synopsis;
     choices out = {.kind = CHOOSE_WORD, .remotes = strstr(synopsis, "URI") != NULL};
-    if (strcmp(synopsis, "[COMMAND]") == 0) {
+    if (command->run == tf_cmd_help) {
+        (void)snprintf(out.words, WORDS_MAX, "uri");
         for (const tf_command *each = tf_commands; each->name != NULL; each++) {
             size_t at = strlen(out.words);
-            (void)snprintf(out.words + at, WORDS_MAX - at, "%s%s", at > 0 ? " " : "", each->name);
+            (void)snprintf(out.words + at, WORDS_MAX - at, " %s", each->name);
         }
     } else if (synopsis[0] >= 'a' && synopsis[0] <= 'z') {
         (void)snprintf(out.words, WORDS_MAX, "%.*s", (int)strcspn(synopsis, " "), synopsis);

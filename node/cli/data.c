@@ -1,7 +1,9 @@
 /* Where the data directory is, for the commands that work on a store without a relay. */
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include "node/cli/admin_get.h"
 #include "node/cli/cli.h"
 #include "node/store/postgres/postgres.h"
 #include "node/sys/data_dir.h"
@@ -51,6 +53,7 @@ static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
     (void)snprintf(data, TF_PATH_MAX, "%s", config->data);
     bool in_database = config->store.kind == TF_CONFIG_STORE_POSTGRES;
     s->segment_size = config->has_log_sizes ? config->store.segment_size : 0;
+    s->keeps_unread_anywhere = config->store.max_size != 0 || !tf_config_has_keep_unread(config);
     if (s->url != NULL) {
         memcpy(s->url, config->store.url, TF_CONFIG_URL_MAX);
     }
@@ -86,6 +89,22 @@ int tf_cli_find_store(tf_cli_store *s)
     (void)snprintf(s->directory, sizeof(s->directory), "%s", data);
     (void)snprintf(s->path, sizeof(s->path), "%s/" TF_STORE_FOLDER, data);
     return TF_EXIT_OK;
+}
+
+void tf_cli_name_default_store(const tf_cli_store *s, const char *doing)
+{
+    char own[TF_PATH_MAX];
+    char why[TF_WHY_MAX];
+    const bool may_be_default = s->data == NULL && tf_data_default_path(own, why) == TF_OK;
+    if (!may_be_default || strcmp(s->directory, own) != 0 || strcmp(own, TF_SERVICE_DATA) == 0) {
+        return;
+    }
+    /* With sudo, the default data directory is root's own, although the user may mean that of the service. */
+    if (access(TF_SERVICE_DATA, X_OK) == 0) {
+        tf_complain(s->command, "%s the store in %s; for that of the service, add --data " TF_SERVICE_DATA, doing, own);
+    } else if (getenv("STATE_DIRECTORY") == NULL) {
+        tf_complain(s->command, "%s the store in %s; for another one, add --data DIR", doing, own);
+    }
 }
 
 int tf_cli_store_exit(tf_err err)

@@ -262,7 +262,7 @@ int tf_cmd_doctor(int argc, char **argv)
     tf_bind binds[TF_ROUTE_COUNT];
     char why[TF_WHY_MAX];
     if (!tf_options_parse(&o, tf_doctor_flags, argc, argv, &d) ||
-        !tf_cli_operands(&o, 0, 0, 0, "needs a URI: twofold doctor twofold://NODEID@HOST:PORT")) {
+        !tf_cli_operands(&o, 0, 0, 0, "needs a URI: twofold doctor URI")) {
         return TF_EXIT_USAGE;
     }
     if (tf_target_resolve(&uri, o.operands[0], d.options.remote_key, why) != TF_OK) {

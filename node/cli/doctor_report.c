@@ -55,9 +55,9 @@ static const struct kind {
     [TF_FINDING_WRONG_KEY] = {ERROR, "key", "wrong_key",
                               "Compare the URI with `twofold pubkey DATA_DIR/key` on the relay. If they match, check "
                               "that this is its [listen] port, and look for a captive portal or TLS proxy."},
-    [TF_FINDING_NOT_AUTHORIZED] =
-        {ERROR, "key", "not_authorized",
-         "Add this key to a [peer] section of the refusing node and reload it, or select another key with -i."},
+    [TF_FINDING_NOT_AUTHORIZED] = {ERROR, "key", "not_authorized",
+                                   TF_CLI_HOW_TO_ADMIT " Or add this key to a [peer] section of the refusing node and "
+                                                       "reload it, or select another key with -i."},
     [TF_FINDING_RELAY_BUSY] = {ERROR, "stream", "relay_busy",
                                "Try again later, or raise peers or instances in the relay's [limits]."},
     [TF_FINDING_NO_ANSWER] = {ERROR, "stream", "no_answer",

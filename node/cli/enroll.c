@@ -48,6 +48,10 @@ static int present(const enroll *e, const char *ticket)
         tf_complain("enroll", "waiting: %s", tf_error_text());
     }
     tf_complain("enroll", "%s", tf_error_text());
+    if (strcmp(tf_error_code(), "unreachable") == 0) {
+        tf_complain("enroll", "for a second machine, the relay needs --listen 0.0.0.0:7420, and the ticket needs that "
+                              "relay's address, as in `twofold invite --address HOST:7420`");
+    }
     return err == TF_ERR_IO ? TF_EXIT_NEGATIVE : (int)tf_exit_of(err);
 }
 

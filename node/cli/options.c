@@ -3,6 +3,8 @@
 
 #include "node/cli/cli.h"
 
+#define DASH_HINT "; if it is not meant as an option, put -- before it, after all options"
+
 tf_exit tf_exit_of(tf_err err)
 {
     switch (err) {
@@ -94,7 +96,7 @@ static int unknown_long(tf_options *o, const char *name, size_t len)
     if (hint != NULL) {
         (void)tf_usage(o->command, "unknown option --%.*s; did you mean --%s?", (int)len, name, hint);
     } else {
-        (void)tf_usage(o->command, "unknown option --%.*s", (int)len, name);
+        (void)tf_usage(o->command, "unknown option --%.*s" DASH_HINT, (int)len, name);
     }
     return fail(o);
 }
@@ -137,7 +139,7 @@ static int short_option(tf_options *o, const char *arg)
     char shown[3] = {'-', arg[1], '\0'};
     int index = find_letter(o->table, arg[1]);
     if (index < 0) {
-        (void)tf_usage(o->command, "unknown option %s", shown);
+        (void)tf_usage(o->command, "unknown option %s" DASH_HINT, shown);
         return fail(o);
     }
     return take_value(o, index, arg[2] != '\0' ? arg + 2 : NULL, shown);
@@ -185,15 +187,13 @@ bool tf_options_parse(tf_options *o, const tf_option *table, int argc, char **ar
     return !o->failed;
 }
 
-void tf_options_print(const tf_option *table, FILE *out)
+void tf_option_print(const tf_option *option, FILE *out)
 {
-    for (const tf_option *option = table; option->name != NULL; option++) {
-        char left[64];
-        const char letter[] = {'-', option->letter, ',', ' ', '\0'};
-        (void)snprintf(left, sizeof(left), "%s--%s%s%s", option->letter != '\0' ? letter : "", option->name,
-                       option->value != NULL ? " " : "", option->value != NULL ? option->value : "");
-        (void)fprintf(out, "  %-28s %s\n", left, option->help);
-    }
+    char left[64];
+    const char letter[] = {'-', option->letter, ',', ' ', '\0'};
+    (void)snprintf(left, sizeof(left), "%s--%s%s%s", option->letter != '\0' ? letter : "", option->name,
+                   option->value != NULL ? " " : "", option->value != NULL ? option->value : "");
+    (void)fprintf(out, "  %-28s %s\n", left, option->help);
 }
 
 /* -- types --------------------------------------------------------------------------------------------------------- */

@@ -2,6 +2,7 @@
 #include "node/base/roster.h"
 #include "node/cli/admin_get.h"
 #include "node/cli/report.h"
+#include "node/cli/suggest.h"
 #include "node/relay/enrollment/enrollment.h"
 
 #define RESOURCE_MAX 128u
@@ -189,7 +190,8 @@ int tf_cmd_peer(int argc, char **argv)
     bool lists = o.operand_count == 1 && (strcmp(verb, "ls") == 0 || strcmp(verb, "invites") == 0);
     bool changes = o.operand_count == 2 && (sets || strcmp(verb, "rm") == 0 || strcmp(verb, "revoke") == 0);
     if (!lists && !changes) {
-        return tf_usage("peer", "expected one of: ls, rm NAME, invites, revoke INVITE, set NAME --groups LIST");
+        return tf_usage("peer", "expected one of: ls, rm NAME, invites, revoke INVITE, set NAME --groups LIST%s",
+                        tf_suggest_subcommand("peer", verb).text);
     }
     if (sets != (c.groups != NULL)) {
         return tf_usage("peer", sets ? "set needs --groups LIST; use '' for no group" : "--groups applies only to set");

@@ -384,7 +384,7 @@ int tf_cmd_ping(int argc, char **argv)
     if (!tf_options_parse(&o, tf_ping_flags, argc, argv, &p)) {
         return TF_EXIT_USAGE;
     }
-    if (!tf_cli_operands(&o, 0, 0, 0, "needs a URI: twofold ping twofold://NODEID@HOST:PORT")) {
+    if (!tf_cli_operands(&o, 0, 0, 0, "needs a URI: twofold ping URI")) {
         return TF_EXIT_USAGE;
     }
     if (p.cli.routes == 0) {

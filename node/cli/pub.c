@@ -173,7 +173,7 @@ static int check(pub *p, tf_options *o)
     p->input.source = p->input.count != 0 ? TF_PUB_MADE : TF_PUB_LINES;
     p->input.delimiter = p->null ? '\0' : '\n';
     const bool has_body_option = p->input.source == TF_PUB_MADE || p->input.path != NULL || p->input.is_whole;
-    const char *usage = "needs a URI and a channel: twofold pub twofold://NODEID@HOST:PORT CHANNEL [MESSAGE]";
+    const char *usage = "needs a URI and a channel: twofold pub URI CHANNEL [MESSAGE]";
     if (!tf_cli_operands_and_body(o, 1, has_body_option, usage)) {
         return TF_EXIT_USAGE;
     }

@@ -3,6 +3,7 @@
 #include "node/cli/admin_get.h"
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
+#include "node/cli/suggest.h"
 
 typedef struct ref {
     tf_cli cli;
@@ -175,9 +176,11 @@ static int list_all(ref *r)
 static int check(const ref *r, tf_options *o)
 {
     if (o->operand_count == 0 || strcmp(o->operands[0], "ls") != 0) {
-        return tf_usage("ref", "unknown subcommand '%s': expected ls", o->operand_count == 0 ? "" : o->operands[0]);
+        const char *typed = o->operand_count == 0 ? "" : o->operands[0];
+        return tf_usage("ref", "unknown subcommand '%s': expected ls%s", typed,
+                        tf_suggest_subcommand("ref", typed).text);
     }
-    const char *usage = "ls needs one of: a URI (twofold ref ls twofold://NODEID@HOST:PORT), --data DIR, --admin PATH";
+    const char *usage = "ls needs one of: a URI (twofold ref ls URI), --data DIR, --admin PATH";
     if (r->data == NULL && r->admin == NULL) {
         return tf_cli_operands(o, 1, 0, 0, usage) ? TF_EXIT_OK : TF_EXIT_USAGE;
     }

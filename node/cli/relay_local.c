@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "node/runtime/network.h"
 #include "node/runtime/own_keys.h"
 #include "node/sys/local_relay.h"
 
@@ -33,8 +34,8 @@ static void on_resumed(evutil_socket_t fd, short what, void *context)
     (void)event_add(&((tf_relay_local *)context)->asked, NULL);
 }
 
-/* The first listener, without the relays that the node has joined. */
-static bool find_listener(const tf_node *node, tf_target *out)
+/* The first usable listener, without the relays that the node has joined. Programs ask by the first one's port. */
+static bool find_listener(const tf_node *node, tf_target *out, uint16_t *port)
 {
     char text[TF_URI_TEXT_MAX];
     if (!tf_node_uri(node, text, sizeof(text))) {
@@ -44,21 +45,27 @@ static bool find_listener(const tf_node *node, tf_target *out)
     if (tf_target_parse_literal(out, text, NULL) != TF_OK) {
         return false;
     }
+    *port = out->stream.port;
+    const tf_address *usable = tf_network_usable_listener(node);
+    if (usable != NULL) {
+        tf_endpoint_from_address(&out->stream, usable);
+    }
     if (strcmp(out->stream.host, "0.0.0.0") == 0 || strcmp(out->stream.host, "::") == 0) {
         (void)snprintf(out->stream.host, sizeof(out->stream.host), "127.0.0.1");
-        out->datagram = out->stream;
     }
+    out->datagram = out->stream;
     return true;
 }
 
 tf_relay_local *tf_relay_local_new(tf_node *node, tf_log *log)
 {
     tf_target uri;
-    if (!find_listener(node, &uri)) {
+    uint16_t port = 0;
+    if (!find_listener(node, &uri, &port)) {
         return NULL;
     }
     tf_relay_local *local = calloc(1, sizeof(*local));
-    const int fd = local != NULL ? tf_local_relay_listen(uri.stream.port) : -1;
+    const int fd = local != NULL ? tf_local_relay_listen(port) : -1;
     if (fd < 0) {
         TF_LOG(log, TF_LOG_WARN, "not_found_as_local", NULL, tf_log_str("reason", strerror(errno)));
         free(local);

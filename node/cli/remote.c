@@ -1,6 +1,7 @@
 /* remote: saves, lists and removes named remotes. */
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
+#include "node/cli/suggest.h"
 #include "node/sys/uri_remotes.h"
 
 const tf_option tf_remote_flags[] = {
@@ -82,5 +83,6 @@ int tf_cmd_remote(int argc, char **argv)
         tf_err err = tf_remotes_remove(o.operands[1], why);
         return err == TF_OK ? TF_EXIT_OK : failed(err, why);
     }
-    return tf_usage("remote", "expected one of: add NAME URI [-i KEY], ls [--json], rm NAME");
+    return tf_usage("remote", "expected one of: add NAME URI [-i KEY], ls [--json], rm NAME%s",
+                    tf_suggest_subcommand("remote", verb).text);
 }

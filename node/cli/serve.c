@@ -432,10 +432,9 @@ static int check(const serve *s, tf_options *o)
     if (s->command == NULL) {
         return TF_EXIT_INTERNAL;
     }
-    const char *usage =
-        "needs a URI, a name and a command: twofold serve twofold://NODEID@HOST:PORT NAME -- COMMAND [ARGUMENT]...";
+    const char *usage = "needs a URI, a name and a command: twofold serve URI NAME -- COMMAND [ARGUMENT]...";
     if (s->command_len == 0 || s->command[0][0] == '\0') {
-        return tf_usage("serve", "%s", usage);
+        return tf_usage("serve", "%s; " TF_CLI_URI_FORMS, usage);
     }
     return tf_cli_operands(o, 0, 1, 1, usage) ? TF_EXIT_OK : TF_EXIT_USAGE;
 }

@@ -4,10 +4,13 @@
 #include <unistd.h>
 
 #include "node/cli/admin_get.h"
+#include "node/cli/other_node.h"
 #include "node/cli/status_text.h"
 
 const tf_option tf_status_flags[] = {
     TF_CLI_STORE_OPTIONS,
+    {0, "match", "TEXT", "list only the peers, channels and readers whose names contain TEXT",
+     TF_TEXT(tf_admin_client, match)},
     {0, "watch", NULL, "refresh every second until interrupted", TF_FLAG(tf_admin_client, watch)},
     {0, "json", NULL, "print each report as one line of JSON (v = 1)", TF_FLAG(tf_admin_client, json)},
     {0},
@@ -40,8 +43,11 @@ static int show(const tf_admin_client *client)
     json_t *status = NULL;
     bool color = tf_out_is_terminal() && getenv("NO_COLOR") == NULL;
     bool redraws = client->watch && !client->json && tf_out_is_terminal();
-    const char *path = redraws ? "/api/v1/status?summary=auto&limit=100" : "/api/v1/status?summary=auto";
-    int code = tf_admin_client_ask(client, "GET", client->json ? "/api/v1/status" : path, &status);
+    char path[TF_ADMIN_LINE_MAX / 2];
+    (void)snprintf(path, sizeof(path), "/api/v1/status?match=%s%s%s",
+                   tf_query_encode(client->match != NULL ? client->match : "").text,
+                   client->json ? "" : "&summary=auto", redraws ? "&limit=100" : "");
+    int code = tf_admin_client_ask(client, "GET", path, &status);
     if (code == TF_EXIT_OK && redraws) {
         redraw(status, color);
     } else if (code == TF_EXIT_OK && !client->json) {
@@ -58,6 +64,9 @@ int tf_cmd_status(int argc, char **argv)
     bool broken_pipe = false;
     int code = tf_admin_client_init(&client, tf_status_flags, argc, argv);
     code = code == TF_EXIT_OK ? show(&client) : code;
+    if (code == TF_EXIT_OK) {
+        (void)tf_cli_report_other_node("status", &client.where, client.path, "warning");
+    }
     while (tf_out_flush("status", &broken_pipe)) {
         if (code != TF_EXIT_OK || !client.watch) {
             return code;

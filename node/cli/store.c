@@ -4,6 +4,7 @@
 #include "node/cli/cli.h"
 #include "node/cli/progress.h"
 #include "node/cli/report.h"
+#include "node/cli/suggest.h"
 #include "node/fleet/registry.h"
 #include "node/mqtt/records/records_node.h"
 #include "node/mqtt/topics/eras_front.h"
@@ -177,16 +178,18 @@ int tf_cmd_store(int argc, char **argv)
         return tf_cli_store_copy(&store, o.operand_count == 2 ? o.operands[1] : NULL, store.json);
     }
     if (o.operand_count != 1) {
-        return tf_usage("store", "expected one subcommand: check, repair or copy URL");
+        return tf_usage("store", "expected one subcommand: check, repair or copy URL; name the store with --data DIR");
     }
     bool checks = strcmp(o.operands[0], "check") == 0;
     if (!checks && strcmp(o.operands[0], "repair") != 0) {
-        return tf_usage("store", "unknown subcommand '%s': expected check, repair or copy", o.operands[0]);
+        return tf_usage("store", "unknown subcommand '%s': expected check, repair or copy%s", o.operands[0],
+                        tf_suggest_subcommand("store", o.operands[0]).text);
     }
     int code = tf_cli_find_store(&store);
     if (code != TF_EXIT_OK) {
         return code;
     }
+    tf_cli_name_default_store(&store, checks ? "checking" : "repairing");
     tf_cli_note_owner(&store, false);
     code = checks ? check(&store, store.json) : repair(&store, store.json);
     tf_cli_restore_owner(&store, true);

@@ -54,6 +54,7 @@ int tf_cli_store_copy(tf_cli_store *s, const char *url, bool json)
         return tf_usage("store", "copy needs the URL of the database, as an argument or as [store] url");
     }
     tf_postgres_copy copy = {.directory = s->path, .segment_size = s->segment_size, .url = target};
+    tf_cli_name_default_store(s, "copying");
     tf_cli_note_owner(s, false);
     tf_progress_begin("copying");
     tf_err err = tf_postgres_copy_store(&copy, why);
@@ -67,5 +68,11 @@ int tf_cli_store_copy(tf_cli_store *s, const char *url, bool json)
         return tf_cli_store_exit(err);
     }
     print_result(&copy, json);
+    if (s->config_path != NULL && !s->keeps_unread_anywhere) {
+        tf_complain("store", "warning: " TF_CONFIG_NEEDS_MAX_SIZE " before you start the relay");
+    } else if (s->config_path == NULL && !json) {
+        (void)puts(
+            "if a channel has keep_unread, set [store] max_size before you start the relay; PostgreSQL needs both");
+    }
     return tf_out_finish("store", TF_EXIT_OK);
 }

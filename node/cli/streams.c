@@ -141,6 +141,9 @@ __attribute__((format(printf, 3, 0))) static void report(const char *command, bo
     }
     (void)vsnprintf(text, sizeof(text), format, args);
     (void)tf_withhold_secrets(text, usage);
+    if (strcmp(command, "relay") == 0 && tf_log_is_journal(STDERR_FILENO)) {
+        (void)fputs("<3>", err); /* the priority of an error; a relay writes all else to its log */
+    }
     (void)fprintf(err, "twofold%s%s: ", space, command);
     tf_put_escaped(err, tf_slice_str(text), false);
     if (usage) {

@@ -57,6 +57,7 @@ void tf_client_queue(tf_client *client, tf_note *note)
     if (channel != NULL) {
         channel->notes++;
         note->generation = channel->generation;
+        note->takeovers = channel->takeovers;
     } else if (note->pattern != NULL) {
         note->pattern->notes++;
     }
@@ -128,6 +129,13 @@ void tf_client_discard(tf_client *client, tf_note *note)
     free_note(client, note);
 }
 
+/* After a takeover, the successor gets these messages and gaps. */
+static bool is_taken_over(const tf_client *client, const tf_note *note)
+{
+    const bool is_delivery = note->event.type == TF_CLIENT_ACTIVITY || note->event.type == TF_CLIENT_GAP;
+    return is_delivery && note->takeovers != tf_client_channel_at(client, note->event.channel)->takeovers;
+}
+
 static bool is_obsolete(const tf_client *client, const tf_note *note)
 {
     const tf_client_channel *channel = channel_of(client, note);
@@ -135,7 +143,7 @@ static bool is_obsolete(const tf_client *client, const tf_note *note)
         return client->is_abandoned && note->event.type != TF_CLIENT_ANSWER;
     }
     if (note->scope == TF_NOTE_SUBSCRIPTION) {
-        return note->generation != channel->generation;
+        return note->generation != channel->generation || is_taken_over(client, note);
     }
     bool is_released = note->generation < channel->released_at || (channel->opens == 0 && channel->owner == NULL);
     return note->scope == TF_NOTE_HANDLE && (is_released || (channel->is_dismissed && channel->opens == 0));
@@ -147,7 +155,11 @@ static tf_sub *parked_by(const tf_client *client, const tf_note *note)
     tf_client_event_type type = note->event.type;
     bool can_wait = type == TF_CLIENT_ACTIVITY || type == TF_CLIENT_GAP || type == TF_CLIENT_ENDED;
     tf_sub *owner = can_wait ? tf_client_channel_at(client, note->event.channel)->owner : NULL;
-    return owner != NULL && owner->is_paused ? owner : NULL;
+    if (owner == NULL || !owner->is_paused) {
+        return NULL;
+    }
+    const bool is_takeover = type == TF_CLIENT_ENDED && tf_slice_eq(note->event.code, tf_slice_str("taken_over"));
+    return is_takeover && owner->expedites_takeover ? NULL : owner;
 }
 
 /* Parked events are older than the queued ones of their subscription, so they come first. Subscriptions take turns. */
@@ -220,6 +232,10 @@ bool tf_client_next_event(tf_client *client, tf_client_event *out)
         return true;
     }
     tf_note *note = next_parked(client);
+    while (note != NULL && is_taken_over(client, note)) {
+        tf_client_discard(client, note);
+        note = next_parked(client);
+    }
     client->current = note != NULL ? note : next_queued(client);
     if (client->current != NULL) {
         take(client, client->current);

@@ -141,8 +141,14 @@ void tf_client_follow_pause(tf_sub *sub, bool paused)
     }
 }
 
+void tf_client_follow_expedite_takeover(tf_sub *sub)
+{
+    sub->expedites_takeover = true;
+}
+
 void tf_client_follow_stop(tf_sub *sub)
 {
+    sub->expedites_takeover = false;
     tf_client_follow_pause(sub, true);
     tf_client_request_forget(&sub->request);
     sub->retry_at = TF_NEVER;
@@ -197,6 +203,15 @@ tf_err tf_client_follow_done(tf_sub *sub, tf_time now, tf_slice name, uint64_t s
         return err != TF_OK ? err : TF_ERR_CLOSED;
     }
     return err != TF_OK ? err : tf_client_cursor_done(channel, now, seq);
+}
+
+uint64_t tf_client_follow_overdue(tf_sub *sub, tf_slice name, bool is_closing)
+{
+    tf_client_channel *channel = tf_client_follow_channel(sub, name);
+    if (channel == NULL || channel->sub == TF_SUB_NONE) {
+        return 0;
+    }
+    return tf_unfinished_overdue(&channel->unfinished, sub->client->rpc->now, is_closing);
 }
 
 bool tf_client_follow_is_confirming(const tf_sub *sub)

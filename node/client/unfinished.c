@@ -1,5 +1,9 @@
 #include "node/client/unfinished.h"
 
+/* A pool of workers finishes messages out of order, but rarely by this much. */
+#define OVERDUE_SEQS 100u
+#define OVERDUE_AFTER (60 * TF_SECOND)
+
 typedef struct tf_unfinished_run {
     uint64_t first;
     uint64_t last;
@@ -117,4 +121,18 @@ void tf_unfinished_finish_through(tf_unfinished *set, uint64_t seq)
 uint64_t tf_unfinished_position(const tf_unfinished *set)
 {
     return set->count > 0 && set->runs[0].first <= set->finished ? set->runs[0].first - 1 : set->finished;
+}
+
+uint64_t tf_unfinished_overdue(tf_unfinished *set, tf_time now, bool is_closing)
+{
+    const uint64_t position = tf_unfinished_position(set);
+    if (set->has_reported || set->finished - position <= OVERDUE_SEQS) {
+        return 0;
+    }
+    if (set->lagging != position + 1) {
+        set->lagging = position + 1;
+        set->lagging_since = now;
+    }
+    set->has_reported = is_closing || now >= set->lagging_since + OVERDUE_AFTER;
+    return set->has_reported ? set->lagging : 0;
 }

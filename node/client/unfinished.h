@@ -13,6 +13,9 @@ typedef struct tf_unfinished {
     uint32_t capacity;
     uint64_t finished; /* the highest finished seq */
     uint64_t unlisted; /* the highest received seq for which there was no room; 0: none */
+    uint64_t lagging;  /* the last seq that was found far behind `finished` */
+    tf_time lagging_since;
+    bool has_reported;
 } tf_unfinished;
 
 /* Also frees its memory. A zeroed value is empty. */
@@ -24,5 +27,7 @@ TF_MUST_CHECK tf_err tf_unfinished_finish(tf_unfinished *set, const tf_mem *mem,
 void tf_unfinished_finish_through(tf_unfinished *set, uint64_t seq);
 /* Every received message up to this seq is finished. */
 uint64_t tf_unfinished_position(const tf_unfinished *set);
+/* The seq that tf_sub_overdue reports, or 0. */
+uint64_t tf_unfinished_overdue(tf_unfinished *set, tf_time now, bool is_closing);
 
 #endif

@@ -21,6 +21,23 @@ bool tf_config_keeps(const tf_config *config)
            tf_config_is_keeper(config, self);
 }
 
+const char *tf_config_member_of(const char *group)
+{
+    const size_t len = strlen(TF_MEMBER_PREFIX);
+    return strncmp(group, TF_MEMBER_PREFIX, len) == 0 ? group + len : NULL;
+}
+
+bool tf_config_names_keeper(const tf_config *config, const tf_config_access *access)
+{
+    for (size_t i = 0; i < access->groups.count; i++) {
+        const char *name = tf_config_member_of(access->groups.items[i]);
+        if (name != NULL && tf_config_is_keeper(config, name)) {
+            return true;
+        }
+    }
+    return tf_config_list_has(&access->groups, TF_KEEPERS_GROUP);
+}
+
 bool tf_config_pull_is_addressed(const tf_bridge_rule *pull)
 {
     return strstr(pull->source, TF_MARK_SELF) != NULL;
@@ -146,8 +163,7 @@ static bool lets_all_read(const comparison *c, const tf_config_channel *section)
 
 static bool lets_keepers_read(const comparison *c, const tf_config_channel *section)
 {
-    return section != NULL &&
-           (lets_all_read(c, section) || tf_config_list_has(&section->read.groups, TF_KEEPERS_GROUP));
+    return section != NULL && (lets_all_read(c, section) || tf_config_names_keeper(c->config, &section->read));
 }
 
 /* 0 is no limit. */

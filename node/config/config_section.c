@@ -159,6 +159,7 @@ static bool begin_channel(config_parser *p)
         return false;
     }
     memcpy(channel->pattern, pattern.data, pattern.len);
+    channel->line = p->line;
     return true;
 }
 

@@ -99,6 +99,21 @@ bool tf_config_covers(const char *outer, const char *inner)
     return all;
 }
 
+/* As tf_config_covers, if the wildcard of `inner` at the level of {peer} stands for a peer's name, as it does for most
+ * who write it. */
+static bool covers_for_peers(const char *outer, const char *inner)
+{
+    char text[SAMPLES * TF_CHANNEL_NAME_MAX];
+    const size_t at = tf_rule_pattern_find_peer(tf_slice_str(outer));
+    bool all = has_peer(outer) && strcmp(inner, "*") != 0;
+    for (size_t width = 0; all && width < SAMPLES; width++) {
+        const tf_slice sample = sample_of(inner, width, text);
+        const bool lacks_name = width == 0 && (sample.len == at || (sample.len > at && text[at] == '/'));
+        all = lacks_name || can_match(outer, sample);
+    }
+    return all;
+}
+
 static const char *widen(const char *pattern, char out[PLACES])
 {
     out[tf_rule_pattern_widen(tf_slice_str(pattern), (uint8_t *)out).len] = '\0';
@@ -213,9 +228,8 @@ static void pattern_of(const search *s, char out[PLACES])
     (void)snprintf(out, PLACES, "%.*s", fits ? (int)len : s->path[s->depth - 1].len, fits ? text : s->name);
 }
 
-static bool matches_before(config_parser *p, size_t at, tf_slice name)
+static bool matches_before(config_parser *p, const tf_config_channel *channels, size_t at, tf_slice name)
 {
-    const tf_config_channel *channels = p->config->channels;
     size_t i = 0;
     while (i < at && (channels[i].is_traffic_only || !can_match(channels[i].pattern, name))) {
         i++;
@@ -225,12 +239,12 @@ static bool matches_before(config_parser *p, size_t at, tf_slice name)
 }
 
 /* The most "?" that a section before `at` has. */
-static size_t most_marks(config_parser *p, size_t at)
+static size_t most_marks(config_parser *p, const tf_config_channel *channels, size_t at)
 {
     size_t most = 0;
     for (size_t i = 0; i < at; i++) {
         size_t count = 0;
-        for (const char *c = p->config->channels[i].pattern; *c != '\0'; c++) {
+        for (const char *c = channels[i].pattern; *c != '\0'; c++) {
             count += *c == '?' ? 1 : 0;
         }
         most = count > most ? count : most;
@@ -241,17 +255,20 @@ static size_t most_marks(config_parser *p, size_t at)
 
 /* Looks for a name that matches `later`, and whose first matching section is `at`. `out` gets a pattern that includes
  * this name and lies within both sections. */
-static bool find_hidden(config_parser *p, size_t at, const char *later, char out[PLACES])
+static bool find_hidden(config_parser *p, const tf_config_channel *channels, size_t at, const char *later,
+                        char out[PLACES])
 {
     size_t limit = p->overlap_steps + PAIR_STEPS_MAX;
-    const char *first = p->config->channels[at].pattern;
+    const char *first = channels[at].pattern;
     char wide[2][PLACES];
-    search s = {.a = widen(first, wide[0]), .b = widen(later, wide[1]), .run_max = most_marks(p, at) + 1, .depth = 1};
+    const size_t run_max = most_marks(p, channels, at) + 1;
+    search s = {.a = widen(first, wide[0]), .b = widen(later, wide[1]), .run_max = run_max, .depth = 1};
     while (s.depth > 0 && p->overlap_steps++ < limit) {
         step *last = &s.path[s.depth - 1];
         if (s.a[last->a] == '\0' && s.b[last->b] == '\0') {
             tf_slice name = tf_slice_of(s.name, last->len);
-            if (name.len > 0 && can_match(first, name) && can_match(later, name) && !matches_before(p, at, name)) {
+            const bool matches_both = name.len > 0 && can_match(first, name) && can_match(later, name);
+            if (matches_both && !matches_before(p, channels, at, name)) {
                 pattern_of(&s, out);
                 return true;
             }
@@ -288,36 +305,68 @@ static bool hides_rights(const tf_config_channel *first, const tf_config_channel
            (has_none || !tf_config_covers(later->pattern, first->pattern));
 }
 
-/* Reports the first later section whose `what` the section `at` hides. */
-static void check_hiding(config_parser *p, size_t at, const char *what,
-                         bool (*hides)(const tf_config_channel *first, const tf_config_channel *later))
+static bool hides_keep_unread(const tf_config_channel *first, const tf_config_channel *later)
 {
-    const tf_config_channel *channels = p->config->channels;
+    return later->keep_unread && !covers_for_peers(first->pattern, later->pattern); /* that has its own warning */
+}
+
+typedef bool hiding_test(const tf_config_channel *first, const tf_config_channel *later);
+
+/* The first later section that the section `at` hides in part, or NULL. `hidden` gets a pattern for that part. */
+static const tf_config_channel *find_hidden_section(config_parser *p, const tf_config *config, size_t at,
+                                                    hiding_test *hides, char hidden[PLACES])
+{
+    const tf_config_channel *channels = config->channels;
     const char *pattern = channels[at].pattern;
-    char hidden[PLACES];
-    char cure[2 * PLACES];
     char wide[2][PLACES];
     (void)widen(pattern, wide[0]);
-    for (size_t i = at + 1; i < p->config->channel_count && p->overlap_steps < FILE_STEPS_MAX; i++) {
-        if (!hides(&channels[at], &channels[i]) || !ends_agree(wide[0], widen(channels[i].pattern, wide[1])) ||
-            tf_config_covers(pattern, channels[i].pattern) || /* then it is reported as never applying */
-            !find_hidden(p, at, channels[i].pattern, hidden)) {
-            continue;
+    for (size_t i = at + 1; i < config->channel_count && p->overlap_steps < FILE_STEPS_MAX; i++) {
+        if (hides(&channels[at], &channels[i]) && ends_agree(wide[0], widen(channels[i].pattern, wide[1])) &&
+            !tf_config_covers(pattern, channels[i].pattern) && /* then it is reported as never applying */
+            find_hidden(p, channels, at, channels[i].pattern, hidden)) {
+            return &channels[i];
         }
-        if (tf_config_covers(channels[i].pattern, pattern)) {
-            (void)snprintf(cure, sizeof(cure), "repeat the %s in [channel \"%s\"]", what, pattern);
-        } else if (has_peer(pattern) || has_peer(channels[i].pattern)) {
-            (void)snprintf(cure, sizeof(cure), "move it below that section");
-        } else {
-            (void)snprintf(cure, sizeof(cure),
-                           "move it below that section, or repeat the %s above it in a new [channel \"%s\"]", what,
-                           hidden);
-        }
-        tf_config_warn(p, p->channel_lines[at].head,
-                       "[channel \"%s\"] hides the %s of [channel \"%s\"] on line %u, because only the first "
-                       "matching section applies; %s",
-                       pattern, what, channels[i].pattern, p->channel_lines[i].head, cure);
+    }
+    return NULL;
+}
+
+static void warn_of_hiding(config_parser *p, const tf_config_channel *first, const char *what,
+                           const tf_config_channel *later, const char *cure)
+{
+    tf_config_warn(p, first->line,
+                   "[channel \"%s\"] hides the %s of [channel \"%s\"] on line %u, because only the first "
+                   "matching section applies; %s",
+                   first->pattern, what, later->pattern, later->line, cure);
+}
+
+/* Reports the first later section whose `what` the section `at` hides. */
+static void check_hiding(config_parser *p, size_t at, const char *what, hiding_test *hides)
+{
+    const tf_config_channel *first = &p->config->channels[at];
+    char hidden[PLACES];
+    char cure[2 * PLACES];
+    const tf_config_channel *later = find_hidden_section(p, p->config, at, hides, hidden);
+    if (later == NULL) {
         return;
+    }
+    if (tf_config_covers(later->pattern, first->pattern)) {
+        (void)snprintf(cure, sizeof(cure), "repeat the %s in [channel \"%s\"]", what, first->pattern);
+    } else if (has_peer(first->pattern) || has_peer(later->pattern)) {
+        (void)snprintf(cure, sizeof(cure), "move it below that section");
+    } else {
+        (void)snprintf(cure, sizeof(cure),
+                       "move it below that section, or repeat the %s above it in a new [channel \"%s\"]", what, hidden);
+    }
+    warn_of_hiding(p, first, what, later, cure);
+}
+
+void tf_config_check_hidden_keep_unread(config_parser *p, const tf_config *config, size_t at)
+{
+    char hidden[PLACES];
+    const tf_config_channel *later = find_hidden_section(p, config, at, hides_keep_unread, hidden);
+    if (later != NULL) {
+        warn_of_hiding(p, &config->channels[at], "keep_unread", later,
+                       "add keep_unread = yes to it, or keep_unread = no if its limits may delete unread messages");
     }
 }
 
@@ -336,16 +385,33 @@ static bool has_metered(const tf_config_channel *channel)
     return channel->has_metered;
 }
 
+/* The words for how much of `later` is covered by `first`. NULL: not enough for a warning. */
+static const char *describe_cover(const tf_config_channel *first, const tf_config_channel *later)
+{
+    if (tf_config_covers(first->pattern, later->pattern)) {
+        return "never applies";
+    }
+    if (!covers_for_peers(first->pattern, later->pattern)) {
+        return NULL;
+    }
+    if (first->pattern[strlen(first->pattern) - 1] == '*') {
+        return "never applies";
+    }
+    /* `later` still applies where its * takes several levels, so check_hiding has the better advice if it has any. */
+    return hides_home(first, later) || hides_rights(first, later) ? NULL : "never applies to a peer's channel";
+}
+
 /* Warns if section `at` has a setting that an earlier section has for all of its names. `what` precedes its head. */
 static void check_covered(config_parser *p, size_t at, const char *what, bool (*has)(const tf_config_channel *channel))
 {
     const tf_config_channel *channels = p->config->channels;
     for (size_t i = 0; i < at && has(&channels[at]); i++) {
-        if (has(&channels[i]) && tf_config_covers(channels[i].pattern, channels[at].pattern)) {
-            tf_config_warn(p, p->channel_lines[at].head,
-                           "%s[channel \"%s\"] never applies, because [channel \"%s\"] on line %u matches first; move "
-                           "it above that section",
-                           what, channels[at].pattern, channels[i].pattern, p->channel_lines[i].head);
+        const char *cover = has(&channels[i]) ? describe_cover(&channels[i], &channels[at]) : NULL;
+        if (cover != NULL) {
+            tf_config_warn(p, channels[at].line,
+                           "%s[channel \"%s\"] %s, because [channel \"%s\"] on line %u matches first; move it above "
+                           "that section",
+                           what, channels[at].pattern, cover, channels[i].pattern, channels[i].line);
             return;
         }
     }

@@ -9,7 +9,7 @@
 #define TIME_MAX ((int64_t)1 << 60)                   /* so that differences cannot overflow */
 #define RELAY_LIFE_MS ((int64_t)7 * 24 * 3600 * 1000) /* as long as the registry lists its address */
 #define TOTAL_MAX ((uint64_t)1 << 53)                 /* exact in JavaScript */
-#define REVISION 3                                    /* release 0.4 skips the totals; 0.5 and 0.6 some warnings */
+#define REVISION 4                                    /* release 0.4 skips the totals; 0.5 to 0.7 some warnings */
 #define WARNINGS_SHIFT 3                              /* in the flags of the facts, where release 0.4 ignores them */
 #define FLAG_WARNINGS 15u                             /* those of release 0.5; the flags have no room for more */
 

@@ -66,7 +66,7 @@ static tf_err listen_on(tf_listeners *listeners, const char *address, char why[T
     if (tf_config_address_parse(&literal, tf_slice_str(address), why) != TF_OK) {
         return TF_ERR_IO;
     }
-    int fd = tf_listen_tcp(&literal);
+    int fd = tf_listen_tcp_early(&literal);
     if (fd < 0 || tf_listener_new(&listener, fd, &config) != TF_OK) {
         (void)tf_why(why, "cannot listen for %s clients on %s: %s", listeners->kind->protocol, address,
                      strerror(errno));

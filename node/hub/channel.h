@@ -73,6 +73,7 @@ typedef struct tf_channel {
     tf_list durables; /* positions of durable subscriptions (S10) */
     size_t new_cursors; /* those of them that the store does not have yet */
     size_t cursor_deletions; /* on their way to the store */
+    size_t cursor_rewinds;   /* likewise */
     const struct tf_pending *bridge_move; /* hub_cursor.c: the furthest uncommitted cursor of a bridge, or NULL */
     tf_time evict_at;   /* hub_cursor.c: no search for the cursors of removed peers before then */
     size_t name_len;

@@ -12,6 +12,10 @@ void tf_hub_access_forget(tf_port *port, tf_local channel);
 bool tf_hub_may(tf_port *port, const tf_channel *channel, unsigned right);
 /* Read and write together ask for any right, including TF_RIGHT_MANAGE. */
 bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right);
+/* A list omits the channels that the port may not read, and is no refusal. These tell the log if the rules explain an
+ * empty one: the list for a pattern, or that of all channels. */
+void tf_hub_report_unreadable(const tf_port *port, tf_slice pattern);
+void tf_hub_report_empty_list(const tf_port *port);
 bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_slice name, unsigned right);
 /* Records that references of the port's session rest on this right to a name: see tf_hub_has_lost_name. */
 void tf_hub_track_name(tf_port *port, tf_slice name, unsigned right);

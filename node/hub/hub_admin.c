@@ -87,6 +87,9 @@ static tf_err list_channels(const tf_port_call *call, tf_hub_request *request)
         items.count++;
         args.after = position; /* of the last one that is listed */
     }
+    if (items.count == 0 && request->listing.after == 0) {
+        tf_hub_report_empty_list(call->port);
+    }
     tf_wr_init(&head, bytes, sizeof(bytes));
     tf_result_channels_write_head(&head, &result, items.count);
     return tf_hub_list_finish(call, &head, &items);

@@ -5,7 +5,9 @@
 #include <xxhash.h>
 
 #include "node/hub/hub_access.h"
+#include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/pull_gaps.h"
 #include "node/hub/readers.h"
 
@@ -21,6 +23,7 @@ struct tf_durable {
     bool is_new;        /* counted in channel->new_cursors */
     uint64_t next;      /* the highest that was asked for; 0: none yet */
     uint64_t committed; /* what the store has; 0: nothing of this numbering */
+    int64_t moved_ms;   /* of that position, in a shared store */
     tf_pending *gathered;   /* sets it to `next`, not with the store yet */
     tf_pending *committing; /* with the store */
     struct tf_subscription *subscription;
@@ -192,6 +195,26 @@ static void check_for_changed_key(const tf_port_call *call, tf_slice name)
     }
 }
 
+/* False unless the store is shared, and has the cursor in the channel's numbering. */
+static bool find_shared(const tf_hub *hub, const tf_durable *durable, tf_store_cursor *out)
+{
+    const tf_channel *channel = durable->channel;
+    const tf_slice name = tf_slice_of(durable->name, durable->name_len);
+    return hub->sharing != NULL &&
+           hub->store.table->cursor_find(hub->store.ctx, channel->number, &durable->owner, name, out) == TF_OK &&
+           out->epoch == channel->epoch;
+}
+
+/* A failover of the database can also set a cursor back, but only to an older position. */
+static bool was_rewound_elsewhere(const tf_hub *hub, const tf_durable *durable)
+{
+    tf_store_cursor stored;
+    if (!find_shared(hub, durable, &stored) || tf_readers_is_bridge(&stored.owner, stored.name)) {
+        return false;
+    }
+    return stored.next < durable->committed && stored.moved_ms > durable->moved_ms;
+}
+
 tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal)
 {
     const tf_hub *hub = call->hub;
@@ -200,9 +223,14 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
     tf_store_cursor cursor;
     tf_durable *durable = find(hub, channel, owner, name);
     tf_err err = hub->store.table->cursor_find(hub->store.ctx, channel->number, owner, name, &cursor);
+    if (channel->cursor_rewinds > 0) {
+        *refusal = TF_REFUSAL_OVERLOADED;
+        return NULL;
+    }
     if (durable != NULL) {
-        if (hub->sharing != NULL && err == TF_OK && cursor.epoch == channel->epoch && cursor.next > durable->next) {
+        if (find_shared(hub, durable, &cursor) && (cursor.next > durable->next || was_rewound_elsewhere(hub, durable))) {
             durable->next = durable->committed = cursor.next; /* moved on another hub */
+            durable->moved_ms = cursor.moved_ms;
         }
         return durable;
     }
@@ -226,6 +254,7 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
     if (!*renumbered) {
         durable->next = cursor.next <= channel->head ? cursor.next : channel->head + 1;
         durable->committed = durable->next;
+        durable->moved_ms = cursor.moved_ms;
     }
     return durable;
 }
@@ -245,6 +274,9 @@ tf_subscription *tf_hub_durable_assign(tf_durable *durable, tf_subscription *sub
 {
     tf_subscription *before = durable->subscription;
     durable->subscription = subscription;
+    if (subscription != NULL) {
+        durable->skipped_from = durable->skipped_to = 0;
+    }
     return before;
 }
 
@@ -258,20 +290,28 @@ void tf_hub_durable_note_gap(tf_hub *hub, tf_durable *durable, uint64_t first, u
     tf_pull_gaps_add(hub, &durable->gaps, first, next);
 }
 
-void tf_hub_durable_note_skip(tf_durable *durable, uint64_t first, uint64_t next)
+static const tf_durable *find_by_name(const tf_hub *hub, tf_slice name, const tf_store_cursor *cursor)
 {
-    if (first != durable->skipped_to) {
-        durable->skipped_from = first;
-    }
-    durable->skipped_to = next;
+    const tf_channel *channel = tf_channels_find(&hub->channels, name);
+    return channel != NULL ? find(hub, channel, &cursor->owner, cursor->name) : NULL;
+}
+
+static uint64_t after_skip(const tf_durable *durable, uint64_t seq)
+{
+    return seq >= durable->skipped_from && seq < durable->skipped_to ? durable->skipped_to : seq;
 }
 
 uint64_t tf_hub_cursor_after_skip(const tf_hub *hub, tf_slice name, const tf_store_cursor *cursor, uint64_t seq)
 {
-    const tf_channel *channel = tf_channels_find(&hub->channels, name);
-    const tf_durable *durable = channel != NULL ? find(hub, channel, &cursor->owner, cursor->name) : NULL;
-    const bool is_skipped = durable != NULL && seq >= durable->skipped_from && seq < durable->skipped_to;
-    return is_skipped ? durable->skipped_to : seq;
+    const tf_durable *durable = find_by_name(hub, name, cursor);
+    return durable != NULL ? after_skip(durable, seq) : seq;
+}
+
+bool tf_hub_cursor_is_running(const tf_hub *hub, tf_slice name, const tf_store_cursor *cursor)
+{
+    const tf_durable *durable = find_by_name(hub, name, cursor);
+    return durable != NULL && durable->subscription != NULL &&
+           tf_port_is_connected(tf_subscription_outlet(durable->subscription)->port);
 }
 
 void tf_hub_durable_rewind(tf_durable *durable)
@@ -322,6 +362,28 @@ static bool move(tf_hub *hub, tf_durable *durable, uint64_t next)
     return true;
 }
 
+/* It costs a commit, so it is done only where the messages would otherwise stay. A bridge counts its own gaps. */
+static void pass_skipped(tf_hub *hub, tf_durable *durable)
+{
+    const uint64_t next = after_skip(durable, durable->next);
+    if (next == durable->next || tf_readers_is_bridge(&durable->owner, tf_hub_durable_state(durable).name)) {
+        return;
+    }
+    const tf_retention *keeps = tf_hub_keeps(hub, durable->channel);
+    if (keeps != NULL && keeps->keep_unread && !was_rewound_elsewhere(hub, durable)) {
+        (void)move(hub, durable, next);
+    }
+}
+
+void tf_hub_durable_note_skip(tf_hub *hub, tf_durable *durable, uint64_t first, uint64_t next)
+{
+    if (first != durable->skipped_to) {
+        durable->skipped_from = first;
+    }
+    durable->skipped_to = next;
+    pass_skipped(hub, durable);
+}
+
 tf_pending *tf_hub_durable_begin(tf_hub *hub, tf_durable *durable, uint64_t next)
 {
     if (durable->next == 0 && !move(hub, durable, next)) {
@@ -346,6 +408,7 @@ static bool is_deletion(const tf_pending *pending)
 void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
 {
     pending->channel->cursor_deletions -= is_deletion(pending);
+    pending->channel->cursor_rewinds -= pending->is_rewind;
     if (pending->channel->bridge_move == pending) {
         pending->channel->bridge_move = NULL;
     }
@@ -360,6 +423,8 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
         durable->committing = NULL;
     }
     if (pending->done) {
+        tf_store_cursor stored;
+        durable->moved_ms = find_shared(hub, durable, &stored) ? stored.moved_ms : INT64_MAX;
         durable->committed = pending->seq;
         tf_pull_gaps_pass(hub, &durable->gaps, pending);
         set_new(durable, false);
@@ -371,8 +436,18 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
 
 /* -- methods ------------------------------------------------------------------------------------------------------- */
 
+/* Its subscriber would undo a rewind with its next confirmation. This may free the durable. */
+static void end_subscription(tf_durable *durable)
+{
+    tf_hub_subscription_over(durable->subscription, tf_slice_str("taken_over"));
+}
+
 tf_err tf_hub_durable_confirm(const tf_port_call *call, tf_durable *durable, uint64_t next)
 {
+    if (was_rewound_elsewhere(call->hub, durable)) {
+        end_subscription(durable);
+        return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
+    }
     bool is_ahead = next > durable->next;
     tf_pending *on_way = durable->gathered != NULL ? durable->gathered : durable->committing;
     if (!is_ahead && on_way == NULL) {
@@ -384,6 +459,7 @@ tf_err tf_hub_durable_confirm(const tf_port_call *call, tf_durable *durable, uin
     if (is_ahead && !move(call->hub, durable, next)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
+    pass_skipped(call->hub, durable);
     return tf_hub_wait_call(call, is_ahead ? durable->gathered : on_way);
 }
 
@@ -462,6 +538,61 @@ void tf_hub_cursor_advance(tf_hub *hub, const tf_store_channel *stored, const tf
     } else if (durable->next != 0 && durable->next < cursor->next) {
         (void)move(hub, durable, cursor->next);
     }
+}
+
+/* NULL: no memory. */
+static tf_pending *new_rewind_op(tf_hub *hub, tf_channel *channel, const tf_store_cursor *cursor, uint64_t next)
+{
+    tf_pending *pending = new_op(hub, NULL, channel, &cursor->owner, cursor->name);
+    if (pending != NULL) {
+        pending->is_rewind = true;
+        pending->seq = next;
+        pending->epoch = next != 0 ? cursor->epoch : 0;
+        pending->timestamp_ms = hub->wall_ms > cursor->moved_ms ? hub->wall_ms : cursor->moved_ms + 1;
+        channel->cursor_rewinds++;
+        channel->cursor_deletions += is_deletion(pending);
+    }
+    return pending;
+}
+
+/* A shared store moves a cursor only forward, so there it is deleted first. */
+static bool queue_rewind(tf_hub *hub, tf_channel *channel, const tf_store_cursor *cursor, uint64_t next)
+{
+    tf_pending *position = new_rewind_op(hub, channel, cursor, next);
+    if (position == NULL) {
+        return false;
+    }
+    if (hub->sharing != NULL) {
+        tf_pending *deletion = new_rewind_op(hub, channel, cursor, 0);
+        if (deletion == NULL) {
+            tf_hub_pending_free(hub, position);
+            return false;
+        }
+        tf_hub_gather(hub, deletion);
+    }
+    tf_hub_gather(hub, position);
+    return true;
+}
+
+bool tf_hub_cursor_rewind(tf_hub *hub, const tf_store_channel *stored, const tf_store_cursor *cursor, uint64_t next)
+{
+    tf_channel *channel = tf_hub_committing(hub) < TF_CURSOR_CHANGES_MAX ? tf_hub_channel_use(hub, stored) : NULL;
+    if (channel == NULL) {
+        return false;
+    }
+    const bool is_queued = channel->stored && queue_rewind(hub, channel, cursor, next);
+    tf_durable *durable = is_queued ? find(hub, channel, &cursor->owner, cursor->name) : NULL;
+    if (durable != NULL && durable->subscription != NULL) {
+        end_subscription(durable);
+    }
+    tf_hub_channel_release(hub, channel);
+    return is_queued;
+}
+
+bool tf_hub_cursor_is_rewinding(const tf_hub *hub, tf_slice name)
+{
+    const tf_channel *channel = tf_channels_find(&hub->channels, name);
+    return channel != NULL && channel->cursor_rewinds > 0;
 }
 
 tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event)

@@ -4,7 +4,8 @@
 
 #include "node/hub/hub_pending.h"
 
-#define TF_CURSORS_PER_ENROLLED 32u /* in one channel, of an enrolled peer or a caller that a relay has named */
+#define TF_CURSORS_PER_ENROLLED 32u  /* in one channel, of an enrolled peer or a caller that a relay has named */
+#define TF_CURSOR_CHANGES_MAX 16384u /* pending changes at which work on a pattern pauses, to bound their memory */
 
 typedef struct tf_durable tf_durable;
 
@@ -30,8 +31,9 @@ tf_subscription *tf_hub_durable_assign(tf_durable *durable, tf_subscription *sub
 TF_MUST_CHECK tf_err tf_hub_durable_confirm(const tf_port_call *call, tf_durable *durable, uint64_t next);
 /* Its pull was told that the seqs from `first` to before `next` are gone (pull_gaps.h). */
 void tf_hub_durable_note_gap(tf_hub *hub, tf_durable *durable, uint64_t first, uint64_t next);
-/* Its subscriber was told that these seqs have expired. It cannot confirm them until a message follows. */
-void tf_hub_durable_note_skip(tf_durable *durable, uint64_t first, uint64_t next);
+/* Its subscriber will not get these seqs, which have expired or are its own. It cannot confirm them until a message
+ * follows. With keep_unread, a program's cursor passes them once all before them are confirmed. */
+void tf_hub_durable_note_skip(tf_hub *hub, tf_durable *durable, uint64_t first, uint64_t next);
 /* The end of that range if the cursor's subscriber has skipped `seq` and is still there; otherwise `seq`. */
 uint64_t tf_hub_cursor_after_skip(const tf_hub *hub, tf_slice name, const tf_store_cursor *cursor, uint64_t seq);
 /* Its channel is numbered afresh. */
@@ -48,6 +50,13 @@ tf_pending *tf_hub_cursor_put(tf_hub *hub, const tf_port_call *call, const tf_st
                               const tf_store_cursor *cursor);
 /* Raises the position of a stored cursor for its owner, unless a change on its way may make that wrong. */
 void tf_hub_cursor_advance(tf_hub *hub, const tf_store_channel *stored, const tf_store_cursor *cursor);
+/* A subscriber that is connected to this hub uses the cursor. */
+bool tf_hub_cursor_is_running(const tf_hub *hub, tf_slice name, const tf_store_cursor *cursor);
+/* Queues the move of a stored cursor back to `next`, and ends a subscription that has it. One at another hub ends when
+ * it next confirms. False: too many changes wait, or there is no memory. */
+bool tf_hub_cursor_rewind(tf_hub *hub, const tf_store_channel *stored, const tf_store_cursor *cursor, uint64_t next);
+/* Such a move in the channel is neither committed nor refused yet. */
+bool tf_hub_cursor_is_rewinding(const tf_hub *hub, tf_slice name);
 TF_MUST_CHECK tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event);
 /* A pending op of it goes to the store; leaves for good (committed if it is done). No-ops for others. */
 void tf_hub_cursor_goes(tf_pending *pending);

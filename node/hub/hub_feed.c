@@ -14,6 +14,7 @@
 #include "node/hub/metered_limit.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/pull_cursor.h"
+#include "node/hub/reader_scope.h"
 #include "node/hub/readers.h"
 
 #define FEED_TURN 16u /* messages or runs for one subscription before the next one's turn */
@@ -243,7 +244,7 @@ static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_r
         note_missed(subscription, gap.first, next);
     }
     if (err == TF_OK && reason == TF_GAP_EXPIRED && subscription->durable != NULL) {
-        tf_hub_durable_note_skip(subscription->durable, gap.first, next);
+        tf_hub_durable_note_skip(port->hub, subscription->durable, gap.first, next);
     }
     if (err == TF_OK) {
         subscription->next = next;
@@ -344,6 +345,14 @@ static bool is_own(const tf_subscription *subscription, const tf_pending *pendin
            !tf_router_has_deferred(subscription->outlet.port->hub->rpc.router, subscription->outlet.sink.local);
 }
 
+static void skip_own(tf_hub *hub, tf_subscription *subscription, uint64_t seq)
+{
+    subscription->next = seq + 1;
+    if (subscription->durable != NULL) {
+        tf_hub_durable_note_skip(hub, subscription->durable, seq, seq + 1);
+    }
+}
+
 /* May it get one more message of about that size at once? */
 static bool takes_now(const tf_hub *hub, const tf_subscription *subscription, size_t size)
 {
@@ -376,7 +385,7 @@ static void fan_out_one(tf_hub *hub, const tf_pending *pending)
             continue; /* begins later, or got it in a run */
         }
         if (is_own(subscription, pending)) {
-            subscription->next = pending->seq + 1;
+            skip_own(hub, subscription, pending->seq);
         } else if (is_expired(subscription, &stored) || needs_own_form(subscription, &stored) ||
                    !takes_now(hub, subscription, pending->body_len + pending->meta_len)) {
             set_lagging(subscription);
@@ -981,6 +990,7 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
     }
     subscription->durable = durable;
     subscription->renumbered = renumbered;
+    tf_reader_scope_note_subscribe(call, args);
     if (!subscription->asked_other_epoch) { /* the answer implies this gap */
         note_missed(subscription, subscription->asked_next, start->next);
     }

@@ -20,9 +20,14 @@ typedef struct passed_lookup {
     bool is_starting; /* the member, when it was asked */
 } passed_lookup;
 
+bool tf_hub_is_in_group(const tf_hub *hub)
+{
+    return hub->member_names->group != NULL;
+}
+
 static bool is_program_of_member(const tf_port *port)
 {
-    return port->hub->member_names->group != NULL && port->conn->config.is_local && !port->config.limited;
+    return tf_hub_is_in_group(port->hub) && port->conn->config.is_local && !port->config.limited;
 }
 
 static tf_err refuse(tf_rpc *rpc, tf_local promise, tf_refusal code, tf_slice message)

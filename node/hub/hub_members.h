@@ -27,6 +27,7 @@ void tf_hub_set_group(tf_hub *hub, const tf_hub_group *group, void *ctx);
 
 bool tf_hub_members_init(tf_hub *hub);
 void tf_hub_members_free(tf_hub *hub);
+bool tf_hub_is_in_group(const tf_hub *hub);
 /* The object behind ~members. TF_LOCAL_NONE: for this caller, the name is an ordinary one. */
 tf_local tf_hub_members_find_list(const tf_port_call *call, tf_slice name);
 /* False: likewise. */

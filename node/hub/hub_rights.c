@@ -1,6 +1,7 @@
 #include "node/hub/hub_rights.h"
 
 #include "node/base/pattern.h"
+#include "node/base/text_in.h"
 #include "node/hub/archive.h"
 
 /* Keys in ascending order. */
@@ -255,10 +256,16 @@ bool tf_hub_rights_is_escape(const tf_hub_rights *rights, tf_slice channel)
     return false;
 }
 
+/* By its key or one of its groups. */
+static bool lists(const tf_hub_rights *rights, const key_set *set, const tf_node_id *key)
+{
+    return has(set, key) ||
+           (set->groups_len > 0 && tf_roster_lists(rights->roster, key, tf_slice_of(set->groups, set->groups_len)));
+}
+
 static bool names(const tf_hub_rights *rights, const key_set *set, const tf_node_id *key, tf_slice peer)
 {
-    return has(set, key) || (set->owner && tf_roster_has_name(rights->roster, key, peer)) ||
-           (set->groups_len > 0 && tf_roster_lists(rights->roster, key, tf_slice_of(set->groups, set->groups_len)));
+    return (set->owner && tf_roster_has_name(rights->roster, key, peer)) || lists(rights, set, key);
 }
 
 /* What a copy takes over from its original. */
@@ -321,6 +328,72 @@ unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key,
 unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
 {
     return look_up(rights, key, channel, true);
+}
+
+/* True if the rule's pattern, with one of the key's names for {peer}, has a name in common with `pattern`. */
+static bool overlaps_own_names(const tf_roster *roster, tf_slice of_rule, const tf_node_id *key, tf_slice pattern)
+{
+    uint8_t wide[TF_CHANNEL_NAME_MAX];
+    const size_t at = tf_rule_pattern_find_peer(of_rule);
+    const size_t wide_len = tf_rule_pattern_widen(of_rule, wide).len;
+    for (const tf_known_key *known = NULL; at < wide_len && (known = tf_roster_next(roster, key, known)) != NULL;) {
+        uint8_t own[TF_CHANNEL_NAME_MAX + TF_PEER_NAME_MAX];
+        const tf_slice name = tf_text_in(known->name, TF_PEER_NAME_MAX + 1);
+        if (!tf_peer_name_is_valid(name) || !tf_roster_has_name(roster, key, name)) {
+            continue;
+        }
+        memcpy(own, wide, at);
+        memcpy(own + at, name.data, name.len);
+        memcpy(own + at + name.len, wide + at + 1, wide_len - at - 1);
+        if (tf_patterns_overlap(tf_slice_of(own, wide_len - 1 + name.len), pattern)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool lets_read_under(const tf_hub_rights *rights, const rule *r, const tf_node_id *key, tf_slice pattern,
+                            bool with_any)
+{
+    uint8_t wide[TF_CHANNEL_NAME_MAX];
+    const key_set *readers = &r->sets[READERS];
+    const tf_slice of_rule = tf_slice_of(r->pattern, r->pattern_len);
+    if ((with_any && readers->any) || lists(rights, readers, key)) {
+        return tf_patterns_overlap(tf_rule_pattern_widen(of_rule, wide), pattern);
+    }
+    return readers->owner && overlaps_own_names(rights->roster, of_rule, key, pattern);
+}
+
+/* The pattern is matched as if it were a name. That is wrong only where a ? of the rule would take a whole *. */
+static bool covers(const rule *r, tf_slice pattern)
+{
+    const bool may_be_wrong =
+        memchr(r->pattern, '?', r->pattern_len) != NULL && memchr(pattern.data, '*', pattern.len) != NULL;
+    return !may_be_wrong && tf_rule_pattern_matches(tf_slice_of(r->pattern, r->pattern_len), pattern, NULL);
+}
+
+bool tf_hub_rights_may_read_under(const tf_hub_rights *rights, const tf_node_id *key, tf_slice pattern, bool with_any)
+{
+    for (size_t i = 0; rights != NULL && i < rights->count; i++) {
+        if (lets_read_under(rights, &rights->rules[i], key, pattern, with_any)) {
+            return true;
+        }
+        if (covers(&rights->rules[i], pattern)) {
+            return false;
+        }
+    }
+    return false;
+}
+
+bool tf_hub_rights_list_reader(const tf_hub_rights *rights, const tf_node_id *key, bool with_any)
+{
+    for (size_t i = 0; rights != NULL && i < rights->count; i++) {
+        const key_set *readers = &rights->rules[i].sets[READERS];
+        if ((with_any && readers->any) || lists(rights, readers, key)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel)

@@ -57,6 +57,11 @@ bool tf_hub_rights_eq(const tf_hub_rights *a, const tf_hub_rights *b);
 unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel);
 /* The same without what `any` grants. */
 unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel);
+/* False only if the key can read no name that matches the pattern. It leaves out what a keeper's copies inherit.
+ * Without `with_any`, it counts as tf_hub_rights_named does. */
+bool tf_hub_rights_may_read_under(const tf_hub_rights *rights, const tf_node_id *key, tf_slice pattern, bool with_any);
+/* True if some rule lets the key read, other than as {peer}. */
+bool tf_hub_rights_list_reader(const tf_hub_rights *rights, const tf_node_id *key, bool with_any);
 /* The pattern of the rule that applies; empty if there is none. */
 tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel);
 /* True if the rule has {peer}, and the name has a level "." or "..". As a path, it could be another peer's. */

@@ -34,6 +34,15 @@ static bool is_listed(const watcher *w, tf_slice name)
            tf_hub_may_by_name(w->call.port, name, TF_RIGHT_READ);
 }
 
+/* A publisher that waits for room watches its channel by name, and needs no read right. */
+static void report_if_unreadable(const tf_port *port, tf_slice pattern)
+{
+    const bool is_one_name = tf_pattern_stem_len(pattern) == pattern.len;
+    if (!is_one_name || !tf_hub_may_by_name(port, pattern, TF_RIGHT_WRITE)) {
+        tf_hub_report_unreadable(port, pattern);
+    }
+}
+
 static bool has_cursor(const watcher *w, uint64_t channel)
 {
     const tf_store *store = &w->call.hub->store;
@@ -179,6 +188,47 @@ void tf_hub_watch_allow_objects(const tf_port *port)
     }
 }
 
+/* A watch that is not noted only makes a release more cautious with its channels. */
+static void note_durable_watch(tf_port *port, const tf_args_watch *args)
+{
+    uint8_t name[TF_CURSOR_NAME_MAX];
+    if (port->durable_watches.count == 0) {
+        tf_map_init(&port->durable_watches, port->hub->config.mem, port->hub->hash_key);
+    }
+    if (port->durable_watches.count < WATCHES_MAX) {
+        const tf_err err = tf_map_put(&port->durable_watches, tf_store_digest(tf_pattern_cursor_name(args, name)), 1);
+        (void)err;
+    }
+}
+
+bool tf_hub_port_has_watched(const tf_port *port, const tf_store_cursor *pattern)
+{
+    return port->durable_watches.count > 0 && tf_map_value(&port->durable_watches, tf_store_digest(pattern->name)) != 0;
+}
+
+static bool is_watching(const tf_port *port, const tf_store_cursor *pattern)
+{
+    uint8_t name[TF_CURSOR_NAME_MAX];
+    for (const watcher *w = port->watchers; w != NULL; w = w->next) {
+        if (tf_slice_eq(tf_pattern_cursor_name(&w->args, name), pattern->name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tf_hub_is_watched(const tf_hub *hub, const tf_store_cursor *pattern)
+{
+    for (const tf_list_node *at = hub->ports.head.next; at != &hub->ports.head; at = at->next) {
+        const tf_port *port = TF_CONST_CONTAINER(at, tf_port, in_ports);
+        const bool is_owner = tf_node_id_eq(&port->config.id, &pattern->owner);
+        if (is_owner && is_watching(port, pattern) && tf_port_is_connected(port)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event)
 {
     tf_args_watch args;
@@ -188,7 +238,11 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
     call->port->is_large |= args.is_large;
     tf_hub_watch_allow_objects(call->port);
     bool begins_listing = args.place.after == 0 && !args.place.wait;
+    if (begins_listing) {
+        report_if_unreadable(call->port, args.pattern);
+    }
     if (begins_listing && args.durable.len > 0 && call->hub->has_store) {
+        note_durable_watch(call->port, &args);
         return tf_hub_request_synced(call, &(tf_hub_request){.attempt = watch_once_saved, .watch = args});
     }
     return add_watcher(call, args);
@@ -207,6 +261,7 @@ static void wake_list(const tf_list *list, tf_slice created)
         watcher *w = TF_CONTAINER(node, watcher, in_hub);
         if (created.len == 0) {
             tf_source_cancel(&w->source); /* its listing may name channels that it may no longer read */
+            report_if_unreadable(w->call.port, w->args.pattern);
         }
         if (created.len == 0 || is_listed(w, created)) {
             tf_source_wake(&w->source, w->call.port->conn);
@@ -240,6 +295,9 @@ void tf_hub_watchers_restart(tf_port *port)
 
 void tf_hub_watchers_clear(tf_port *port)
 {
+    if (port->durable_watches.count > 0) {
+        tf_map_clear(&port->durable_watches);
+    }
     while (port->watchers != NULL) {
         port->binding->abandoned(port, port->watchers->call.promise);
         remove_at(&port->watchers);

@@ -12,6 +12,10 @@ void tf_hub_watchers_wake(tf_hub *hub, tf_slice created);
 void tf_hub_watchers_restart(tf_port *port);
 /* After a large watch, lets the session hold the objects that the open channels of the port need. */
 void tf_hub_watch_allow_objects(const tf_port *port);
+/* The port has asked for the subscription of this pattern cursor at some time. */
+bool tf_hub_port_has_watched(const tf_port *port, const tf_store_cursor *pattern);
+/* A connected port of the cursor's owner waits for its next channel. That pauses for a round trip after each. */
+bool tf_hub_is_watched(const tf_hub *hub, const tf_store_cursor *pattern);
 void tf_hub_watchers_clear(tf_port *port);
 
 #endif

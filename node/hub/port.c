@@ -237,3 +237,8 @@ tf_err tf_hub_answer_done(tf_port *port, tf_local promise)
     static const uint8_t empty_map[] = {0x80};
     return port->binding->answered(port, promise, tf_slice_of(empty_map, sizeof(empty_map)));
 }
+
+bool tf_port_is_connected(const tf_port *port)
+{
+    return port->conn == NULL || tf_link_is_live(tf_conn_link(port->conn));
+}

@@ -140,6 +140,8 @@ tf_slice tf_port_meta(const tf_port *port, tf_slice meta);
 
 /* The store is shared, and cannot be reached now. */
 bool tf_hub_is_cut_off(const tf_hub *hub);
+/* False while its peer has no route, and its session only waits to be resumed. */
+bool tf_port_is_connected(const tf_port *port);
 
 /* For a send that a binding refuses itself. */
 void tf_hub_count_refusal(tf_hub *hub, tf_refusal refusal);

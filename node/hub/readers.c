@@ -173,6 +173,12 @@ uint64_t tf_readers_passed_by_bridges(const tf_hub *hub, tf_slice name, uint64_t
     return passed;
 }
 
+bool tf_readers_has_unfetched(const tf_hub *hub, const tf_store_channel *channel)
+{
+    return channel->head >= channel->first &&
+           channel->head >= tf_readers_passed_by_bridges(hub, channel->name, channel->number);
+}
+
 /* -- removed keys and their successors ----------------------------------------------------------------------------- */
 
 void tf_hub_set_succession(tf_hub *hub, const tf_hub_succession *succession, void *ctx)

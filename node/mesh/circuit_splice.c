@@ -327,11 +327,20 @@ static void report_relays(const circuit *c)
     tf_pipe_schedule(to);
 }
 
+/* An end knows only the routes on which it sends. While it mostly receives, only the relay may need its metered one. */
+static bool is_reached_by_metered(const side *end)
+{
+    const tf_pipe *pipe = end->pipe;
+    const bool has_reported = end->role != TF_CIRCUIT_TRANSIT && pipe->peer_uplink.group != 0;
+    return has_reported && pipe->group != NULL && pipe->group->is_metered;
+}
+
 /* `once` concerns only the pipe on which it arrived. */
 static void pass_uplink(const side *from)
 {
     tf_pipe_uplink uplink = from->pipe->peer_uplink;
     uplink.once = false;
+    uplink.metered = uplink.metered || is_reached_by_metered(from);
     (void)tf_pipe_report_uplink(opposite(from)->pipe, uplink);
 }
 

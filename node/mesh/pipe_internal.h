@@ -32,6 +32,7 @@ typedef struct tf_pipe_group {
     tf_list_node last_due; /* during a visit, marks the end of those that were due when it began */
     size_t count;
     size_t growth;
+    bool is_metered; /* this node sends on a metered route of the connection, as of the last visit */
 } tf_pipe_group;
 
 struct tf_pipes {

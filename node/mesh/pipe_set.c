@@ -55,6 +55,22 @@ static void disconnect(tf_pipe *pipe, tf_slice text)
     tf_pipe_finish(pipe);
 }
 
+/* A relay reports the change to the other end of each circuit. */
+static void follow_metering(tf_pipe_group *group)
+{
+    const bool is_metered = tf_link_is_metered(group->conn->link);
+    if (is_metered == group->is_metered) {
+        return;
+    }
+    group->is_metered = is_metered;
+    TF_LIST_FOR_EACH (at, &group->pipes) {
+        tf_pipe *pipe = TF_CONTAINER(at, tf_pipe, in_group);
+        if (pipe->peer_uplink.group != 0) {
+            tf_pipe_notify(pipe);
+        }
+    }
+}
+
 static tf_err visit(tf_service *service, tf_conn *conn, bool *more)
 {
     (void)more;
@@ -67,7 +83,11 @@ static tf_err visit(tf_service *service, tf_conn *conn, bool *more)
         }
     }
     tf_flows_deliver(conn);
-    return conn->pipes == NULL ? TF_OK : tf_pipe_group_send(conn->pipes);
+    if (conn->pipes == NULL) {
+        return TF_OK;
+    }
+    follow_metering(conn->pipes);
+    return tf_pipe_group_send(conn->pipes);
 }
 
 void tf_pipes_redirect(tf_pipes *pipes, const tf_node_id *from, const tf_node_id *to)

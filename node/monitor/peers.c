@@ -623,6 +623,8 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
                                    .has_key_conflict = has_conflict,
                                    .has_joined = c->agreed->peer_joins,
                                    .is_enrolled = tf_sightings_is_enrolled(&m->sightings, &c->peer_id),
+                                   .has_fanout = (c->agreed->features & TF_FEATURE_FANOUT) != 0,
+                                   .fanout_problem = tf_connection_fanout_problem(at),
                                    .report = tf_peer_report_of(c),
                                    .traffic = traffic});
     }

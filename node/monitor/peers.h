@@ -78,6 +78,8 @@ typedef struct tf_peer_row {
     bool has_key_conflict;
     bool has_joined;
     bool is_enrolled;
+    bool has_fanout;            /* the session has agreed on fanout=always */
+    const char *fanout_problem; /* see tf_connection_fanout_problem */
     tf_peer_report report;
     tf_traffic_stats traffic;
 } tf_peer_row;

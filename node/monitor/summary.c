@@ -39,11 +39,19 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
     out->store_problem = out->store.state == TF_STORE_FULL
                              ? "the store is full"
                              : "the store cannot be written, or one of its files cannot be read";
-    out->store_problem = out->is_shared ? view.store->table->sharing->problem(view.store->ctx) : out->store_problem;
+    const bool is_at_limit = out->store.state == TF_STORE_FULL && tf_hub_is_holding_back(view.hub);
+    if (out->is_shared && !is_at_limit) {
+        out->store_problem = view.store->table->sharing->problem(view.store->ctx);
+    }
     if (tf_node_store_damage(node) != NULL) {
         out->store_problem = tf_node_store_damage(node);
     }
     out->shortage = tf_hub_shortage_reason(view.hub);
     out->free_bytes = free_bytes(view.directory, &out->store);
+    const tf_store_space limit = tf_hub_size_limit(view.hub);
+    out->max_size = limit.size;
+    if (limit.size != 0 && (out->is_shared || limit.free < out->free_bytes)) {
+        out->free_bytes = limit.free;
+    }
     out->ready = out->reachable && !out->draining && out->store.state == TF_STORE_WRITABLE;
 }

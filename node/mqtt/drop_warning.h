@@ -1,5 +1,6 @@
-/* Warns the peers that this node dials for a day after refused = drop has discarded a message without telling its
- * publisher. The warning survives restarts, and does not end before a peer has had it. */
+/* Warns the peers that this node dials for a day after a message was discarded without telling its publisher: by
+ * refused = drop, or at QoS 0 because the store had no room for what a bridge would have sent. The warning survives
+ * restarts, and does not end before a peer has had it. */
 #ifndef TF_NODE_MQTT_DROP_WARNING_H
 #define TF_NODE_MQTT_DROP_WARNING_H
 

@@ -80,6 +80,7 @@ tf_library(tf_mqtt
         mqtt/retained/successors.c
         mqtt/retained/trim_keeper.c
         mqtt/roaming.c
+        mqtt/roaming_debts.c
         mqtt/roaming_hold.c
         mqtt/roaming_survey.c
         mqtt/roaming_take.c

@@ -2,6 +2,9 @@
  * lists the flights. One commit covers all that has gathered since the one before. */
 #include "node/mqtt/outbox.h"
 
+#include "node/base/node_limits.h"
+#include "proto/amounts.h"
+
 #define HELD_MAX ((size_t)64 << 10)
 #define HELD_MIN ((size_t)256)
 #define TRAILER_MAX 96u /* twofold-time, twofold-seq, Message Expiry and Topic Alias */
@@ -9,7 +12,8 @@
 #define ALIAS_SIZE 3u /* of the property */
 #define ALIASED_TOPIC_MAX 256u
 #define FLIGHT_RECORD_MAX 16u
-#define HAS_SEQ 0x80u /* in a listed flight's QoS: the seq of its retained message follows the topic */
+#define FLIGHTS_AMPLE 262144u /* of all sessions, some 25 MB; above it, none exceeds the default window */
+#define HAS_SEQ 0x80u         /* in a listed flight's QoS: the seq of its retained message follows the topic */
 
 typedef struct tf_mqtt_alias {
     struct tf_mqtt_alias *older;
@@ -170,9 +174,15 @@ static bool is_due_retained(const tf_mqtt_flight *flight)
     return flight->topic_len > 0 && !flight->is_sent && !flight->is_released;
 }
 
+static void set_count(tf_mqtt_outbox *outbox, uint32_t count)
+{
+    outbox->broker->flights += (uint64_t)count - outbox->count;
+    outbox->count = count;
+}
+
 static void take_out(tf_mqtt_outbox *outbox, tf_mqtt_flight *flight)
 {
-    outbox->count--;
+    set_count(outbox, outbox->count - 1);
     outbox->sent -= flight->is_sent;
     outbox->due_retained -= is_due_retained(flight);
     flight->is_sent = false;
@@ -275,12 +285,11 @@ static bool fits(const tf_mqtt_outbox *outbox, uint8_t qos, bool is_repeat)
     if (!outbox->is_started) {
         return false;
     }
-    uint32_t window = outbox->client.receive_maximum;
-    uint32_t max_inflight = outbox->broker->access->identity(outbox->client.login)->max_inflight;
-    if (max_inflight != 0 && max_inflight < window) {
-        window = max_inflight;
+    const uint32_t max_inflight = outbox->broker->access->identity(outbox->client.login)->max_inflight;
+    uint64_t window = tf_min(outbox->client.receive_maximum, max_inflight != 0 ? max_inflight : TF_MQTT_INFLIGHT);
+    if (!is_repeat && outbox->broker->flights >= FLIGHTS_AMPLE) {
+        window = tf_min(window, TF_MQTT_INFLIGHT);
     }
-    window = window < TF_MQTT_FLIGHTS_MAX ? window : TF_MQTT_FLIGHTS_MAX;
     return (qos == 0 || (is_repeat ? outbox->sent : outbox->count) < window) && !tf_mqtt_outbox_is_clogged(outbox) &&
            outbox->client.outlet->has_room(outbox->client.owner);
 }
@@ -364,7 +373,7 @@ static tf_mqtt_flight *add_flight(tf_mqtt_outbox *outbox, tf_mqtt_backlog *debto
     flight->qos = qos;
     flight->is_shared = debtor != outbox->backlog;
     tf_list_append(&outbox->flights, &flight->in_outbox);
-    outbox->count++;
+    set_count(outbox, outbox->count + 1);
     outbox->due_retained += is_due_retained(flight);
     return flight;
 }
@@ -444,6 +453,7 @@ void tf_mqtt_outbox_init(tf_mqtt_outbox *outbox, tf_mqtt_broker *broker, tf_mqtt
 
 void tf_mqtt_outbox_clear(tf_mqtt_outbox *outbox)
 {
+    set_count(outbox, 0);
     for (tf_mqtt_flight *flight = next_flight(outbox, NULL), *next = NULL; flight != NULL; flight = next) {
         next = next_flight(outbox, flight);
         tf_mqtt_flight_free(outbox->broker->mem, flight);
@@ -601,9 +611,9 @@ tf_err tf_mqtt_outbox_read_record(tf_mqtt_outbox *outbox, tf_reader *r)
         err = tf_mqtt_backlog_read(outbox->backlog, r, &outbox->flights);
     }
     restore_order(outbox);
-    outbox->count = 0;
+    set_count(outbox, 0);
     for (const tf_mqtt_flight *flight = NULL; (flight = next_flight(outbox, flight)) != NULL;) {
-        outbox->count++;
+        set_count(outbox, outbox->count + 1);
     }
     recall_all(outbox);
     return err;

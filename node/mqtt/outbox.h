@@ -7,8 +7,6 @@
 #include "node/mqtt/records/records.h"
 #include "node/mqtt/session.h"
 
-#define TF_MQTT_FLIGHTS_MAX 256u /* of one session, whatever its Receive Maximum */
-
 /* What the matching filters ask for. */
 typedef struct tf_mqtt_grant {
     uint8_t qos;

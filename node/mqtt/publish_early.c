@@ -264,6 +264,7 @@ static void count_not_stored(const tf_mqtt_publish *publish, tf_slice channel, t
 {
     tf_mqtt_broker *broker = broker_of(publish);
     broker->counters.not_stored++;
+    broker->silent_drops += tf_mqtt_routes_is_bridged(broker->routes, channel, publish->topic);
     TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_not_stored",
                 tf_mqtt_log_bytes("client", tf_mqtt_author_identity(publish->author)->client_id),
                 tf_mqtt_log_bytes("channel", channel), tf_mqtt_log_bytes("code", tf_refusal_code(cause)));

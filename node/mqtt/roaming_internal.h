@@ -124,6 +124,8 @@ tf_mqtt_loose tf_mqtt_survey_loose(const tf_mqtt_survey *survey);
 bool tf_mqtt_survey_is_orphan(const tf_mqtt_survey *survey);
 /* True if nothing is lost with this bundle of another relay. */
 bool tf_mqtt_survey_is_obsolete(const tf_mqtt_survey *survey, const tf_mqtt_bundle *bundle);
+/* The entry of the bundle's session, or NULL if it has none that a relay could still take. */
+const tf_mqtt_entry *tf_mqtt_survey_live_session(const tf_mqtt_roaming *roaming, const tf_mqtt_bundle *bundle);
 
 /* -- roaming_hold.c ------------------------------------------------------------------------------------------------ */
 

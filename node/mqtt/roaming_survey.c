@@ -128,3 +128,16 @@ bool tf_mqtt_survey_is_obsolete(const tf_mqtt_survey *survey, const tf_mqtt_bund
     return !survey->has_state ||
            (basis->state == TF_MQTT_CLAIM_HELD && bundle != survey->source && basis->rank >= bundle->claim.rank);
 }
+
+const tf_mqtt_entry *tf_mqtt_survey_live_session(const tf_mqtt_roaming *roaming, const tf_mqtt_bundle *bundle)
+{
+    const tf_mqtt_entry *session = bundle->is_numbered ? NULL : tf_mqtt_bundle_session(bundle);
+    if (session == NULL) {
+        return NULL;
+    }
+    tf_mqtt_survey survey = tf_mqtt_survey_of(roaming, &bundle->name, NULL);
+    if (survey.own != NULL) {
+        survey = tf_mqtt_survey_of(roaming, &bundle->name, &survey.own->claim);
+    }
+    return tf_mqtt_survey_is_obsolete(&survey, bundle) ? NULL : session;
+}

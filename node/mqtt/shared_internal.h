@@ -72,5 +72,7 @@ void tf_mqtt_loans_write(const tf_mqtt_group *group, tf_writer *w);
 TF_MUST_CHECK tf_err tf_mqtt_loans_read(tf_map *known, tf_slice record, bool is_dead);
 /* Holds back the backlog's messages that are lent, and drops those that were acknowledged. */
 void tf_mqtt_loans_apply(tf_mqtt_group *group, const tf_map *known);
+/* The rank in a record of any relay. The highest has the backlog. */
+uint64_t tf_mqtt_group_rank_in(tf_slice record);
 
 #endif

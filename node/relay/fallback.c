@@ -6,15 +6,21 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "node/relay/addresses.h"
 #include "node/relay/load.h"
 
-/* Spares the card a write if the file has this text already. */
-static bool write_file(const char *path, const char *text, char why[TF_WHY_MAX])
+static bool has_text(const char *path, const char *text)
 {
     char *old = NULL;
     const bool is_same = tf_config_read_text(&old, path, NULL) == TF_OK && strcmp(old, text) == 0;
     free(old);
-    return is_same || tf_secret_file_replace(path, tf_slice_str(text), why) == TF_OK;
+    return is_same;
+}
+
+/* Spares the card a write if the file has this text already. */
+static bool write_file(const char *path, const char *text, char why[TF_WHY_MAX])
+{
+    return has_text(path, text) || tf_secret_file_replace(path, tf_slice_str(text), why) == TF_OK;
 }
 
 void tf_fallback_delete(const char *data, tf_log *log)
@@ -122,6 +128,39 @@ tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config,
         return tf_why(why, "TWOFOLD_FALLBACK: the file changes [node] key, so peers would not know this node");
     }
     return TF_OK;
+}
+
+tf_err tf_fallback_check_addresses(tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX])
+{
+    tf_config *copy = NULL;
+    tf_relay_load load = {.flags = &f->flags, .path = f->copy_path.text};
+    const bool has_copy = f->may_run_copy && tf_relay_load_config(&copy, &load) == TF_OK;
+    const tf_err err = has_copy ? tf_addresses_check_replaced(config, copy, &f->flags.settings, why) : TF_OK;
+    f->awaits_address = err != TF_OK;
+    tf_config_free(copy);
+    free(load.text);
+    return err;
+}
+
+bool tf_fallback_has_addresses(tf_fallback *f)
+{
+    char why[TF_WHY_MAX];
+    tf_config *file = NULL;
+    tf_relay_load load = {.flags = &f->flags, .path = f->flags.config_path};
+    const bool is_valid = tf_relay_load_config(&file, &load) == TF_OK;
+    const bool has_addresses = is_valid && tf_fallback_check_addresses(f, file, why) == TF_OK;
+    tf_config_free(file);
+    free(load.text);
+    return has_addresses;
+}
+
+bool tf_fallback_copy_equals_file(const tf_fallback *f)
+{
+    char *file = NULL;
+    const bool is_read = tf_config_read_text(&file, f->flags.config_path, NULL) == TF_OK;
+    const bool is_same = is_read && has_text(f->copy_path.text, file);
+    free(file);
+    return is_same;
 }
 
 /* A relay without the fallback locks only its store. A file system without locks is no reason to stop. */

@@ -20,7 +20,8 @@ typedef struct tf_fallback {
     unsigned acceptances; /* successes of that function */
     bool may_run_copy;
     bool may_run_lifeline;
-    bool is_unsaved; /* tf_fallback_save should be repeated */
+    bool awaits_address; /* the last tf_fallback_check_addresses has failed */
+    bool is_unsaved;     /* tf_fallback_save should be repeated */
 } tf_fallback;
 
 /* The caller frees *out after an error, too. */
@@ -36,6 +37,11 @@ void tf_fallback_delete(const char *data, tf_log *log);
 bool tf_fallback_prepare_lifeline(tf_fallback *f);
 /* TF_ERR_USAGE: the configuration names another data directory or key. */
 TF_MUST_CHECK tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX]);
+/* TF_ERR_IO: a missing listen address replaces one of the copy, so it is probably mistyped. */
+TF_MUST_CHECK tf_err tf_fallback_check_addresses(tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX]);
+/* True if the file is valid, and passes that check now. */
+bool tf_fallback_has_addresses(tf_fallback *f);
+bool tf_fallback_copy_equals_file(const tf_fallback *f);
 /* Replaces both files, or else deletes them. After an error, the configuration must not take effect. */
 TF_MUST_CHECK tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *text,
                                         char why[TF_WHY_MAX]);

@@ -7,6 +7,7 @@
 #include "node/config/config_relays.h"
 #include "node/relay/store.h"
 #include "node/relay/without_mqtt.h"
+#include "node/sys/log_copy.h"
 
 void tf_relay_collect_line(void *array, const char *text)
 {
@@ -35,7 +36,7 @@ static void report_finding(void *ctx, const char *text)
     const tf_relay_load *load = ctx;
     tf_relay_collect_line(load->messages, text);
     if (!load->is_json) {
-        tf_log_line(load->log, text);
+        tf_log_line_at(load->log, load->is_valid ? TF_LOG_WARN : TF_LOG_ERROR, text);
         return;
     }
     tf_log_set_burst(load->log, UINT_MAX); /* the parser has bounded them */

@@ -14,12 +14,14 @@
 #define CONNECTED_TURN (900 * TF_SECOND) /* a retry takes the node offline for a TURN */
 #define SOON TF_SECOND                   /* the first pause before a start: at boot, an address may be just late */
 #define PAUSE_MAX (60 * TF_SECOND)
+#define ADDRESS_PAUSE (5 * TF_SECOND) /* the devices at that address are refused meanwhile */
 #define NOT_CONNECTED "the changed address or options of a joined peer have not connected"
 
 typedef struct retries {
     const tf_front_host *host;
     const tf_relay_origin *origin;
     tf_timer timer;
+    tf_timer address_timer;
     tf_time pause;     /* before the lifeline's next attempt to start */
     uint64_t settings; /* hash_joins of the configuration in force */
     bool uses_kept;
@@ -131,6 +133,19 @@ static void retry_start(retries *r)
     tf_timer_set(&r->timer, tf_edge_now() + r->pause);
 }
 
+/* An address that appears was no typo. */
+static void await_address(void *ctx)
+{
+    retries *r = ctx;
+    if (r->origin->source != TF_FROM_COPY || !r->origin->fallback->awaits_address || r->is_draining) {
+        return;
+    }
+    if (!tf_services_are_in_use(r->host)) {
+        tf_relay_restart_if_possible(r->host->relay);
+    }
+    tf_timer_set(&r->address_timer, tf_edge_now() + ADDRESS_PAUSE);
+}
+
 static void on_timer(void *ctx)
 {
     retries *r = ctx;
@@ -179,6 +194,8 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
     }
     *r = (retries){.host = host, .origin = origin};
     tf_timer_init(&r->timer, host->node, on_timer, r);
+    tf_timer_init(&r->address_timer, host->node, await_address, r);
+    tf_timer_set(&r->address_timer, origin->fallback->awaits_address ? tf_edge_now() + SOON : TF_NEVER);
     log_use(r);
     return reload(r, true);
 }
@@ -194,6 +211,7 @@ static void free_front(void *front)
 {
     retries *r = front;
     tf_timer_stop(&r->timer);
+    tf_timer_stop(&r->address_timer);
     free(r);
 }
 

@@ -6,14 +6,13 @@
 #include "node/room/unread.h"
 #include "node/runtime/loop.h"
 
-#define TF_AGES_MAX 32u /* readers, from the worst on; each costs a read when it has moved */
-
 typedef struct tf_age {
     uint64_t reader; /* its key */
     uint64_t seq;
     uint64_t channel;     /* the digest of its name */
     int64_t timestamp_ms; /* 0: unknown */
     tf_time checked_at;   /* when that timestamp was last right */
+    bool is_stale;        /* the timestamp is not that of `seq` */
     bool is_reading;
 } tf_age;
 
@@ -24,8 +23,9 @@ typedef struct tf_ages {
     const tf_unread *unread;
     tf_timer timer;
     tf_time poll;
-    tf_age list[TF_AGES_MAX]; /* in the order of the readers */
+    tf_age *list; /* in the order of the readers */
     size_t count;
+    size_t first_reading; /* no earlier one has a read to do */
 } tf_ages;
 
 /* Borrows the survey. */

@@ -2,6 +2,7 @@
 
 #include "node/hub/archive.h"
 #include "node/hub/hub_retention.h"
+#include "node/hub/hub_table.h"
 #include "node/sys/edge_mem.h"
 #include "proto/amounts.h"
 
@@ -12,6 +13,7 @@ void tf_keeper_reset(tf_keeper *keeper)
 {
     if (keeper->stale_at != 0) {
         tf_claims_clear(&keeper->claims);
+        tf_map_clear(&keeper->of_sessions);
         keeper->stale_at = 0;
     }
 }
@@ -30,6 +32,7 @@ static bool update_claims(tf_keeper *keeper, uint64_t channel)
         tf_claims_clear(claims);
         return false;
     }
+    tf_map_init(&keeper->of_sessions, claims->view.mem, claims->view.instance);
     keeper->last_channel = tf_store_last_number(claims->view.store);
     keeper->stale_at = now + CLAIMS_LAST + (claims->unsent.count + claims->patterns.count) * PER_ENTRY;
     return true;
@@ -45,11 +48,31 @@ static bool look_up(tf_keeper *keeper, tf_slice name, tf_store_channel *out)
     return update_claims(keeper, out->number);
 }
 
+/* Asking for other relays' sessions reads all their records, so the answer is reused. It includes this relay's sessions,
+ * which may move there meanwhile. */
+static uint64_t first_unread_by_all_relays(tf_keeper *keeper, const tf_store_channel *stored)
+{
+    uint64_t seq = 0;
+    if (tf_map_get(&keeper->of_sessions, stored->number, &seq)) {
+        return tf_min(seq, tf_claims_oldest_of(&keeper->claims, stored, TF_CLAIMS_OF_BRIDGES).seq);
+    }
+    seq = tf_claims_oldest(&keeper->claims, stored).seq;
+    return tf_map_put(&keeper->of_sessions, stored->number, seq) == TF_OK ? seq : 1;
+}
+
 static uint64_t first_unread(void *ctx, tf_slice name)
 {
     tf_keeper *keeper = ctx;
     tf_store_channel stored;
-    return look_up(keeper, name, &stored) ? tf_claims_oldest(&keeper->claims, &stored).seq : 1;
+    if (!look_up(keeper, name, &stored)) {
+        return 1;
+    }
+    const tf_room_config *config = keeper->config;
+    const uint64_t owed = tf_hub_is_shared(keeper->hub) ? config->first_owed(config->ctx, name) : UINT64_MAX;
+    if (owed == UINT64_MAX) {
+        return tf_claims_oldest(&keeper->claims, &stored).seq;
+    }
+    return tf_min(owed, first_unread_by_all_relays(keeper, &stored));
 }
 
 /* Bridges and MQTT sessions count their own losses. */

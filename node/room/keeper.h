@@ -12,6 +12,7 @@ typedef struct tf_keeper {
     tf_hub *hub;
     tf_trim_readers readers;
     tf_claims claims;
+    tf_map of_sessions;    /* in a shared store, by channel number: the oldest claim, since `claims` were made */
     tf_time stale_at;      /* 0: there are no claims */
     uint64_t last_channel; /* the highest number that they cover */
     uint64_t deleted;      /* messages that a durable subscriber had not confirmed */

@@ -12,6 +12,7 @@
 #define REFUSED_SHARE 4u              /* a few rounds free enough for any message, and the rest can refill a depot */
 #define LIMIT_SLACK 16u               /* retention leaves a channel a little below its limit */
 #define CROWDED_LEAST 3u              /* of the headroom; half of that still holds three default segments */
+#define OVERRUN_SHARE 2u              /* of max_size; so far beyond it, senders wait for the trims */
 #define SMALLEST_TRIM 64u             /* of the headroom; less is not worth a flush */
 
 typedef struct channels {
@@ -150,7 +151,7 @@ static uint64_t bytes_wanted(const tf_room_facts *facts, const channels *all, ui
     const uint64_t headroom = tf_room_headroom(facts->size);
     const uint64_t for_refusal = facts->was_refused ? least(offered / REFUSED_SHARE + 1, headroom) : 0;
     if (facts->free < headroom) {
-        return most(headroom - facts->free + headroom / 2, for_refusal);
+        return most(facts->overrun + headroom - facts->free + headroom / 2, for_refusal);
     }
     /* A slow card may still be freeing what earlier rounds have deleted. */
     const uint64_t lacking = facts->is_rising ? 0 : above(free_to_keep(facts, usable_by(facts, all)), facts->free);
@@ -230,7 +231,7 @@ tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares
     const uint64_t deletable = above(offered, kept);
     const uint64_t wanted = bytes_wanted(facts, &all, offered);
     const bool is_worth_it = facts->was_refused || deletable >= headroom / SMALLEST_TRIM;
-    tf_room_plan plan = {.room = facts->free + facts->freeing + deletable,
+    tf_room_plan plan = {.room = above(facts->free + facts->freeing + deletable, facts->overrun),
                          .headroom = room_to_keep(facts, &all),
                          .wants_space = wanted > 0};
     /* While the store is still deleting, a deeper cut would only delay the moment at which it returns the space. */
@@ -241,6 +242,9 @@ tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares
     /* The last resort comes after QoS 0 has given way, at the headroom, and before sends are refused, at half of it. */
     if (plan.room < plan.headroom / 4 * 3) {
         plan.room += take_excess(&all, plan.headroom + plan.headroom / 4 - plan.room);
+    }
+    if (facts->overrun > facts->size / OVERRUN_SHARE) {
+        plan.room = 0;
     }
     for (size_t i = 0; i < count; i++) {
         plan.taken += shares[i].taken;

@@ -28,6 +28,7 @@ static inline uint64_t tf_room_held(const tf_room_share *share)
 typedef struct tf_room_facts {
     uint64_t size;         /* of the file system, or store_bytes */
     uint64_t free;         /* less the bytes that are being committed */
+    uint64_t overrun;      /* beyond max_size, which unlike a disk can be passed */
     uint64_t freeing;      /* deleted recently, and not free yet */
     uint64_t left_before;  /* `left` of the last plan, while the store is still deleting; otherwise 0 */
     uint64_t segment_size; /* 0 in a memory store */

@@ -3,7 +3,16 @@
 #ifndef TF_ROOM_UNREAD_H
 #define TF_ROOM_UNREAD_H
 
-#include "node/room/claims.h"
+#include "node/room/keep_for.h"
+
+typedef enum tf_unread_state {
+    TF_UNREAD_AWAY,      /* as far as this relay knows */
+    TF_UNREAD_ELSEWHERE, /* a session that another relay has */
+    TF_UNREAD_STALLED,   /* a connected session that acknowledges nothing */
+    TF_UNREAD_FORBIDDEN, /* it lacks the right to read */
+    TF_UNREAD_MOVED,     /* a subscriber that has a newer pattern */
+    TF_UNREAD_READING
+} tf_unread_state;
 
 /* One reader's messages in the channels of one retention policy. */
 typedef struct tf_unread_reader {
@@ -18,13 +27,16 @@ typedef struct tf_unread_reader {
     char channel[TF_CHANNEL_NAME_MAX + 1];
     uint64_t seq;
     uint64_t distance; /* from there to the end */
+    tf_unread_state state;
 
     uint64_t channels;
     uint64_t messages;
+    uint64_t bytes;       /* an estimate of all that follows its position, also if that is for others */
     int64_t stored_by_ms; /* its oldest message has at most this timestamp */
     uint64_t max_age_ms;  /* at which retention deletes its messages; 0: never */
     double limit_ratio;   /* the largest part that it has used of another limit that deletes them */
     bool has_keep_unread;
+    bool is_unprotected; /* keep_for lets messages go that it has not read */
 } tf_unread_reader;
 
 /* It starts zeroed. */
@@ -35,7 +47,8 @@ typedef struct tf_unread {
     uint64_t messages;       /* of each channel's slowest reader */
     uint64_t without_reader; /* channels with keep_unread that have messages, but no durable reader */
     char first_without_reader[TF_CHANNEL_NAME_MAX + 1];
-    uint64_t work; /* the channels, patterns and claims that the survey has looked at */
+    tf_name_set unmatched; /* the names of keep_for that read nothing */
+    uint64_t work;         /* the channels, patterns and claims that the survey has looked at */
 } tf_unread;
 
 /* Replaces the content. False: out of memory, and it is incomplete. */

@@ -30,6 +30,7 @@ typedef enum tf_warning {
     TF_WARNING_METERED_LIMIT, /* the peer then holds its channels too: see node/hub/metered_limit.h */
     TF_WARNING_MQTT_DROPPED,
     TF_WARNING_MQTT_STRANDED,
+    TF_WARNING_ADDRESS_MISSING,
     TF_WARNINGS
 } tf_warning;
 

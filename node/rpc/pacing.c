@@ -231,6 +231,17 @@ bool tf_pacing_has_one_unacked(const tf_pacing *pacing)
     return !tf_list_is_empty(&pacing->unacked) && pacing->unacked.head.next == pacing->unacked.head.prev;
 }
 
+bool tf_pacing_are_all_early(const tf_pacing *pacing)
+{
+    const tf_list_node *end = &pacing->unacked.head;
+    for (tf_list_node *node = end->next; node != end; node = node->next) {
+        if (TF_CONTAINER(node, paced, in_step)->prepared.join != TF_JOIN_EARLY) {
+            return false;
+        }
+    }
+    return true;
+}
+
 void tf_pacing_skip_acks(tf_conn *conn)
 {
     for (paced *p; (p = first_in(&conn->pacing.unacked)) != NULL;) {

@@ -16,6 +16,7 @@
 /* When a message follows its body. */
 typedef enum tf_join_time {
     TF_JOIN_AT_ONCE,
+    TF_JOIN_EARLY, /* on the ack, or as early as on a single uplink */
     TF_JOIN_ON_ACK,
     TF_JOIN_IN_GROUP /* a little later during a backlog, so that joins and their answers share packets */
 } tf_join_time;
@@ -50,6 +51,8 @@ void tf_pacing_clear(tf_conn *conn);
 /* Sends tails and notes acks. Errors are those of tf_link_send_bulk, except TF_ERR_AGAIN. */
 TF_MUST_CHECK tf_err tf_pacing_advance(tf_conn *conn, bool has_backlog);
 bool tf_pacing_has_one_unacked(const tf_pacing *pacing);
+/* All messages that wait for an ack have TF_JOIN_EARLY. */
+bool tf_pacing_are_all_early(const tf_pacing *pacing);
 /* The messages that wait for an ack stop waiting. */
 void tf_pacing_skip_acks(tf_conn *conn);
 /* All messages stop waiting. */

@@ -72,6 +72,10 @@ tf_connection_view tf_connection_inspect(const tf_connection *c);
 /* Adds the session to *out. Addresses and keys are described only if `detailed`. */
 void tf_connection_add_stats(const tf_connection *c, bool detailed, tf_peer_stats *out);
 tf_traffic_stats tf_connection_traffic(const tf_connection *c);
+/* A warning if this node's URI for the peer has fanout=always, and the session does not follow it; otherwise NULL. */
+const char *tf_connection_fanout_problem(const tf_connection *c);
+/* The same for a peer's session, but "" in place of NULL. */
+const char *tf_peer_fanout_problem(const tf_peer *peer);
 
 /* The size of a session's IP packets in both directions. A circuit counts in the session that carries it. */
 typedef struct tf_usage_bytes {

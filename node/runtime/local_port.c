@@ -47,6 +47,10 @@ static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const
 
 static tf_err acked(tf_port *port, const tf_port_ack *acks, size_t count)
 {
+    const tf_local_channel *local = tf_port_owner(port);
+    if (local->inbox != NULL) {
+        tf_inbox_acked(local->inbox);
+    }
     for (size_t i = 0; i < count; i++) {
         const tf_result_ack *ack = &acks[i].result;
         tf_local_item *item = take(port, acks[i].promise);

@@ -14,6 +14,9 @@ tf_egress_set tf_network_faulty_uplinks(const tf_target *uri, tf_uplink_fault *f
 /* Names an uplink of the peer that needs CAP_NET_RAW, with the remedy. "": there is none, or the peer is NULL. */
 const char *tf_network_uplink_problem(const tf_peer *peer);
 
+/* The first listener whose address the machine has, or else the first. NULL: the node does not listen. */
+const tf_address *tf_network_usable_listener(const tf_node *node);
+
 typedef struct tf_uplink_costs {
     const tf_egress_set *uplinks; /* that are up */
     const char *metered;          /* the list of metered= */

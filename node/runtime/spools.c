@@ -72,9 +72,11 @@ struct tf_spools {
     size_t turns;
     tf_time retry_at; /* no HELD lane is due earlier */
     tf_spools_stats total;
-    pid_t locker;    /* the process that took the lock */
-    bool has_thread; /* see tf_spools_acquire */
-    bool has_waited; /* for the lock, in vain */
+    pid_t locker;     /* the process that took the lock */
+    bool has_thread;  /* see tf_spools_acquire */
+    bool has_waited;  /* for the lock, in vain */
+    bool is_batching; /* see tf_spools_begin */
+    lane *unsynced;   /* the lane of that batch */
     bool wants_room;
     bool has_room;
     bool is_locked_out; /* the peer refuses this node, or is another one; reported */
@@ -578,16 +580,24 @@ static bool is_flowing(const tf_spools *spools, const lane *l)
     return tf_peer_window(spools->peer) > 0 && l->pause == 0;
 }
 
-static tf_err write_message(tf_spools *spools, lane *l, const tf_spool_message *message, char why[TF_WHY_MAX])
+static tf_err add_message(const tf_spools *spools, lane *l, const tf_spool_message *message)
 {
     tf_spool *spool = tf_spooler_in(&l->spooler);
+    if (tf_spool_fills_segment(spool, message)) {
+        return TF_ERR_AGAIN;
+    }
     if (l->has_reserve) {
         tf_spool_keep_reserve(spool);
     }
     (void)tf_spooler_set_window(&l->spooler, spools->peer);
     const bool gets_turn = l->state == SENDING || spools->turns < TURNS_MAX;
-    tf_err err = tf_spooler_put(&l->spooler, message, is_flowing(spools, l) && gets_turn);
-    err = err != TF_OK ? err : tf_spool_sync(spool);
+    return tf_spooler_put(&l->spooler, message, is_flowing(spools, l) && gets_turn);
+}
+
+static tf_err sync_messages(tf_spools *spools, lane *l, char why[TF_WHY_MAX])
+{
+    tf_spool *spool = tf_spooler_in(&l->spooler);
+    const tf_err err = tf_spool_sync(spool);
     if (err != TF_OK) {
         tf_spool_drop_unsynced(spool);
         (void)tf_why(why, "channel %s: %s", l->name,
@@ -665,7 +675,13 @@ static tf_err put(tf_spools *spools, const tf_remote *channel, const tf_spool_me
         return usage_if_foreign(err);
     }
     err = save_traffic(l, tf_client_traffic(channel->client, channel->index), why);
-    err = err != TF_OK ? err : write_message(spools, l, message, why);
+    err = err != TF_OK ? err : add_message(spools, l, message);
+    if (spools->is_batching) {
+        TF_ASSERT(spools->unsynced == NULL || spools->unsynced == l);
+        spools->unsynced = l;
+        return err;
+    }
+    err = err != TF_OK ? err : sync_messages(spools, l, why);
     review(spools, l);
     promote(spools, l);
     return err;
@@ -689,10 +705,32 @@ tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send
     }
     tf_err err = ensure_locked(spools, why);
     err = err != TF_OK ? err : put(spools, channel, &message, why);
+    if (spools->is_batching) {
+        return err;
+    }
     while (err == TF_ERR_FULL && (err = make_room_for(spools, tf_remote_name(channel))) == TF_OK) {
         err = put(spools, channel, &message, why);
     }
     spools->wants_room |= err == TF_ERR_AGAIN;
+    return err;
+}
+
+void tf_spools_begin(tf_spools *spools)
+{
+    spools->is_batching = true;
+}
+
+tf_err tf_spools_commit(tf_spools *spools, char why[TF_WHY_MAX])
+{
+    lane *l = spools->unsynced;
+    spools->is_batching = false;
+    spools->unsynced = NULL;
+    if (l == NULL) {
+        return TF_OK;
+    }
+    const tf_err err = sync_messages(spools, l, why);
+    review(spools, l);
+    promote(spools, l);
     return err;
 }
 

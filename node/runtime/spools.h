@@ -14,7 +14,7 @@ typedef struct tf_spools tf_spools;
  * TF_ERR_PEER_REFUSED: messages wait for another key or relay, and `takes_over` is false; or TF_SPOOL_AWAITS_RELAY. */
 TF_MUST_CHECK tf_err tf_spools_open(tf_peer *peer, const tf_target *uri, const char *dir, uint64_t bytes_max,
                                     bool takes_over, char why[TF_WHY_MAX]);
-/* NULL: the peer has none. The functions below accept that, except tf_spools_put and tf_spools_next_event. */
+/* NULL: the peer has none. The functions below accept that, except those for puts and tf_spools_next_event. */
 tf_spools *tf_peer_spools(const tf_peer *peer);
 tf_spools *tf_remote_spools(const tf_remote *channel);
 void tf_spools_close(tf_spools *spools);
@@ -32,6 +32,10 @@ TF_MUST_CHECK tf_err tf_spools_acquire(tf_spools *spools, char why[TF_WHY_MAX]);
  * TF_ERR_IO. TF_ERR_AGAIN: its spool is full; TF_EVENT_ROOM follows. */
 TF_MUST_CHECK tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send_args *send,
                                    char why[TF_WHY_MAX]);
+/* Between these two, tf_spools_put takes messages of one channel without a sync, and the node must not run. A put that
+ * fails leaves the earlier ones, and may work alone. The commit's result applies to all of them, as that of a put. */
+void tf_spools_begin(tf_spools *spools);
+TF_MUST_CHECK tf_err tf_spools_commit(tf_spools *spools, char why[TF_WHY_MAX]);
 /* Sends what is due, after the hub has run. Returns the time of the next call. */
 tf_time tf_spools_run(tf_spools *spools, tf_time now);
 /* Replaces tf_remote_next_event for their peer. */

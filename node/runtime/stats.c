@@ -266,6 +266,12 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
     tf_peer_unlock(peer);
 }
 
+const char *tf_peer_fanout_problem(const tf_peer *peer)
+{
+    const char *problem = peer->connection != NULL ? tf_connection_fanout_problem(peer->connection) : NULL;
+    return problem != NULL ? problem : "";
+}
+
 void tf_peer_get_traffic_stats(const tf_peer *peer, tf_traffic_stats *out)
 {
     if (peer == NULL || out == NULL) {

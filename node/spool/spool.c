@@ -493,6 +493,14 @@ tf_err tf_spool_sync(tf_spool *spool)
     return TF_OK;
 }
 
+bool tf_spool_fills_segment(const tf_spool *spool, const tf_spool_message *next)
+{
+    const tf_store_op op = {.kind = TF_STORE_APPEND,
+                            .message = {.client_id = next->client_id, .meta = next->meta, .body = next->body}};
+    return spool->batch_count > 0 && tf_commit_log_fits(spool->log, spool->batch_len) &&
+           !tf_commit_log_fits(spool->log, spool->batch_len + tf_record_bound(&op));
+}
+
 bool tf_spool_make_room(tf_spool *spool, size_t bytes)
 {
     tf_err err = tf_commit_log_make_place(spool->log, bytes);

@@ -73,6 +73,9 @@ TF_MUST_CHECK tf_err tf_spool_put(tf_spool *spool, const tf_spool_message *messa
  * more (what was put may or may not be found by the next process; it has not been handed out). */
 TF_MUST_CHECK tf_err tf_spool_sync(tf_spool *spool);
 
+/* True if the unsynced messages fit into the current segment, but not with this one. A sync now keeps the rest of that
+ * segment from being wasted. */
+bool tf_spool_fills_segment(const tf_spool *spool, const tf_spool_message *next);
 /* Prepares space for a sync of so many bytes. False: the disk or the spool is full. */
 bool tf_spool_make_room(tf_spool *spool, size_t bytes);
 /* Forgets what was put and not synced. */

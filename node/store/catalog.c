@@ -1,5 +1,6 @@
 #include "node/store/catalog.h"
 
+#include <stdatomic.h>
 #include <xxhash.h>
 
 #include "node/base/name.h"
@@ -78,6 +79,33 @@ static uint64_t counted(const tf_catalog_channel *channel, uint64_t messages)
     return channel->is_table ? 0 : messages;
 }
 
+tf_store_totals tf_catalog_get_totals(void *ctx)
+{
+    tf_catalog *catalog = ctx;
+    return (tf_store_totals){tf_catalog_count(catalog), catalog->messages, catalog->bytes};
+}
+
+/* A disk store may report a trim after the channel was removed, which has counted all of its bytes as trimmed. */
+void tf_catalog_set_trimmed(tf_catalog *catalog, tf_catalog_channel *channel, uint64_t bytes)
+{
+    for (uint64_t before = channel->trimmed; before < bytes;) {
+        if (atomic_compare_exchange_weak(&channel->trimmed, &before, bytes)) {
+            catalog->bytes -= counted(channel, bytes - before);
+            return;
+        }
+    }
+}
+
+void tf_catalog_replace_state(tf_catalog *catalog, tf_catalog_channel *channel, const tf_store_channel *state)
+{
+    const tf_store_channel old = channel->state;
+    catalog->messages += counted(channel, (state->head - state->first) - (old.head - old.first));
+    catalog->bytes += counted(channel, state->bytes - (old.appended - channel->trimmed));
+    channel->trimmed = state->appended - state->bytes;
+    channel->state = *state;
+    channel->state.name = old.name;
+}
+
 /* A place in `names` is reserved. */
 static void set_name(tf_catalog *catalog, tf_catalog_channel *channel, tf_slice name)
 {
@@ -127,6 +155,7 @@ tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_cat
     catalog->last_number = state->number > catalog->last_number ? state->number : catalog->last_number;
     catalog->tables += channel->is_table;
     catalog->messages += counted(channel, state->head + 1 - state->first);
+    catalog->bytes += counted(channel, state->bytes);
     *out = channel;
     return TF_OK;
 }
@@ -134,6 +163,7 @@ tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_cat
 void tf_catalog_remove(tf_catalog *catalog, tf_catalog_channel *channel)
 {
     catalog->tables -= channel->is_table;
+    tf_catalog_set_trimmed(catalog, channel, channel->state.appended);
     catalog->messages -= counted(channel, channel->state.head + 1 - channel->state.first);
     tf_chain_remove(&catalog->names, hash_name(catalog, channel->state.name), &channel->same_hash);
     tf_numbered_remove(&catalog->channels, channel->state.number);
@@ -432,6 +462,7 @@ static void apply_message(tf_catalog *catalog, tf_catalog_channel *channel, cons
     channel->state.head = op->message.seq;
     channel->state.timestamp_ms = op->message.timestamp_ms;
     channel->state.appended += tf_stored_bytes(&op->message);
+    catalog->bytes += counted(channel, tf_stored_bytes(&op->message));
     set_timeline(channel, op->timeline);
     if (tf_store_op_has_position(op)) {
         tf_positions_advance(&catalog->positions, &op->position.key, tf_bridge_id_mark(op->message.client_id),

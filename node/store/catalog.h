@@ -17,7 +17,7 @@ typedef struct tf_catalog_cursor {
 typedef struct tf_catalog_channel {
     tf_chain same_hash;
     tf_store_channel state;   /* its name and timeline point to the members below; `bytes` is not kept up to date */
-    _Atomic uint64_t trimmed; /* bytes of state.appended that are gone; set by the store, in any thread */
+    _Atomic uint64_t trimmed; /* bytes of state.appended that are gone; see tf_catalog_set_trimmed */
     uint8_t *timeline;
     size_t timeline_capacity;
     bool is_table;               /* it is neither listed nor counted */
@@ -40,6 +40,7 @@ typedef struct tf_catalog {
     uint64_t last_number;    /* including deleted channels */
     size_t tables;           /* of `channels` */
     uint64_t messages;       /* that are kept, outside tables */
+    _Atomic uint64_t bytes;  /* of those messages */
     uint64_t trimmed_bytes;  /* an estimate of what trims have removed since the owner reset it */
     tf_store_damage *damage; /* sorted by nothing */
     size_t damage_count;
@@ -64,6 +65,10 @@ TF_MUST_CHECK bool tf_catalog_reserve_timeline(const tf_catalog *catalog, tf_cat
 /* Takes a channel out of the catalog. The caller owns it afterwards. */
 void tf_catalog_remove(tf_catalog *catalog, tf_catalog_channel *channel);
 void tf_catalog_free_channel(const tf_catalog *catalog, tf_catalog_channel *channel);
+/* So many of the channel's appended bytes are gone. The number never falls. Any thread. */
+void tf_catalog_set_trimmed(tf_catalog *catalog, tf_catalog_channel *channel, uint64_t bytes);
+/* Takes over the state of a channel that another relay has changed. It keeps its name. */
+void tf_catalog_replace_state(tf_catalog *catalog, tf_catalog_channel *channel, const tf_store_channel *state);
 /* The number of channels that are not tables. */
 size_t tf_catalog_count(const tf_catalog *catalog);
 /* NULL: there is none. */
@@ -92,6 +97,7 @@ const tf_store_damage *tf_catalog_damage_at(const tf_catalog *catalog, uint64_t 
 tf_err tf_catalog_channel_find(void *ctx, tf_slice name, tf_store_channel *out);
 bool tf_catalog_channel_next(void *ctx, uint64_t *position, tf_store_channel *out);
 bool tf_catalog_channel_next_under(void *ctx, tf_slice stem, uint64_t *position, tf_store_channel *out);
+tf_store_totals tf_catalog_get_totals(void *ctx);
 size_t tf_catalog_cursor_limit(void *ctx);
 tf_err tf_catalog_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name, tf_store_cursor *out);
 bool tf_catalog_cursor_next(void *ctx, uint64_t number, size_t *position, tf_store_cursor *out);

@@ -68,6 +68,11 @@ uint64_t tf_store_last_number(const tf_store *store)
     return position;
 }
 
+tf_store_totals tf_store_get_totals(const tf_store *store)
+{
+    return store->table->get_totals != NULL ? store->table->get_totals(store->ctx) : (tf_store_totals){0};
+}
+
 tf_store_space tf_store_get_space(const tf_store *store)
 {
     if (store->table->get_space != NULL) {

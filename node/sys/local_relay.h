@@ -6,7 +6,9 @@
 #include "node/sys/target.h"
 
 #define TF_LOCAL_RELAY_POLL TF_SECOND /* no event comes if the relay tells its key, but refuses ours */
-#define TF_LOCAL_RELAY_ABSENT "no relay on this machine answers for port %u; start it, or name its port as local:PORT"
+#define TF_LOCAL_RELAY_ABSENT                                                                                          \
+    "no relay on this machine answers for port %u; start it, as with 'twofold relay --accept local', or name its "     \
+    "port as local:PORT"
 
 /* True for local or local:PORT, with or without ?OPTIONS. */
 bool tf_local_relay_is_meant(const char *text);

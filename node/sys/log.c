@@ -567,6 +567,13 @@ void tf_log_line(tf_log *log, const char *text)
     }
 }
 
+void tf_log_line_at(tf_log *log, tf_log_level level, const char *text)
+{
+    char marked[sizeof(((line *)NULL)->text)];
+    (void)snprintf(marked, sizeof(marked), "<%d>%s", priority_of(level), text);
+    tf_log_line(log, log != NULL && log->config.priorities ? marked : text);
+}
+
 void tf_log_set_copy(tf_log *log, tf_log *copy)
 {
     log->copy = copy;

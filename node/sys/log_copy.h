@@ -9,6 +9,8 @@
 /* Each event that `log` writes also goes to `copy`, subject to its level and in its format. NULL ends that. */
 void tf_log_set_copy(tf_log *log, tf_log *copy);
 
+/* Like tf_log_line, but the journal gets the level's priority. */
+void tf_log_line_at(tf_log *log, tf_log_level level, const char *text);
 /* For an event whose caller limits the rate. */
 void tf_log_write_unlimited(tf_log *log, tf_log_level level, const char *event, const tf_log_field *fields,
                             size_t count);

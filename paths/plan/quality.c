@@ -15,6 +15,7 @@
 #define BULK_RATE 1500u                /* bytes a second; a backlog arrives faster, and in large segments */
 #define PAUSE_ROUNDS 5u                /* in which a queue drains, and a whole round passes without it */
 #define PAUSE_SPACING (10 * TF_SECOND) /* a needless pause costs about one round trip */
+#define FLOW_QUEUE (50 * TF_MS)        /* above the jitter of a radio link */
 #define BULK_LINGER (2 * TF_SECOND)
 
 static void grade(tf_plan_grade *g, tf_time now, bool bad, unsigned weight)
@@ -245,6 +246,15 @@ static bool flows_suffer(const tf_plan_leg *leg)
     return lost_tenths > q->flow_started + q->flow_skipped || q->flow_wait > q->flow_started * wait_limit(leg->plan);
 }
 
+/* Flows between members bypass this link, or hide in a circuit. A queue shows that this uplink is what loses them, and
+ * not the other member's (scenario member-video-metered). */
+static bool starves_circuit(const tf_plan_leg *leg)
+{
+    const bool has_queue = leg->quality.delay > leg->routes[TF_ROUTE_STREAM].rtt.least + FLOW_QUEUE;
+    const bool is_cause = has_queue || tf_plan_quality_is(leg, TF_POOR_FLOWS); /* a substitute drains the queue */
+    return leg->plan->round.is_starved && is_cause && leg->plan->config->max_delay != 0;
+}
+
 /* -- rate ---------------------------------------------------------------------------------------------------------- */
 
 /* A path that has kept its capacity delivers at least its earlier steady rate, whatever backlog is added. One that
@@ -283,7 +293,7 @@ static void grade_load(tf_plan_leg *leg, tf_time now, const load *l)
     uint64_t own = l->legs[leg->config->id];
     /* Test: bonded_uplinks_that_keep_up_together_are_not_poor. */
     bool behind = falls_behind(leg, leg->plan->config->bond ? l->unmetered : own, l->demand, l->span);
-    grade(&q->grades[TF_POOR_FLOWS], now, flows_suffer(leg), STRIKES / 2);
+    grade(&q->grades[TF_POOR_FLOWS], now, flows_suffer(leg) || starves_circuit(leg), STRIKES / 2);
     grade(&q->grades[TF_POOR_RATE], now, behind, STRIKES / 2);
     if (leg->plan->round.full < l->span / 2 && q->deficit == 0 && !tf_plan_quality_is(leg, TF_POOR_RATE)) {
         memmove(&q->rates[1], &q->rates[0], sizeof(q->rates) - sizeof(q->rates[0]));

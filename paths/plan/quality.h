@@ -56,7 +56,8 @@ typedef struct tf_plan_quality {
 /* What the legs share. Zeroed at first. */
 typedef struct tf_plan_round {
     tf_time began;
-    tf_time full; /* how long the link's budget was used up since */
+    tf_time full;    /* how long the link's budget was used up since */
+    bool is_starved; /* see tf_link_report_flows */
 } tf_plan_round;
 
 #endif

@@ -11,6 +11,7 @@
     X(SPARE, "standby", "enough other routes are in use")                                                              \
     X(METERED, "standby", "an unmetered uplink works")                                                                 \
     X(POOR, "standby", "the uplink is poor")                                                                           \
+    X(NARROW, "standby", "the uplink is too slow for two copies")                                                      \
     X(NO_BACKLOG, "ready", "the link keeps up")                                                                        \
     X(SAVING, "resting", "it is metered, and another route works")                                                     \
     X(PAUSED, "resting", "checking the round trip against max-delay")                                                  \

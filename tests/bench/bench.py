@@ -1,6 +1,7 @@
 """What the scripts here share: programs of a build, servers that end with the run, what a process and what the rest of the
 machine has used of the CPU. Standard library only."""
 import os
+import pathlib
 import shutil
 import signal
 import socket
@@ -18,12 +19,21 @@ class Failed(Exception):
     """A run that cannot be counted; the text says why."""
 
 
+def check_build(folder):
+    """Returns the folder, unless its programs lack the link-time optimization of the ones that users install."""
+    cache = pathlib.Path(folder, "CMakeCache.txt")
+    if cache.exists() and "TF_QUICK:BOOL=ON" in cache.read_text("utf-8"):
+        raise SystemExit(f"{folder} has TF_QUICK, which makes slower programs; build as in tests/bench/README.md")
+    return folder
+
+
 def build_folder():
     """The release build: $TF_BUILD, else the first of the usual places that has one."""
-    places = [os.environ.get("TF_BUILD"), os.path.join(ROOT, "build", "gcc-release"), os.path.join(ROOT, "build")]
-    for place in places:
-        if place and os.path.exists(os.path.join(place, "tests", "bench", "tf-load")):
-            return place
+    if os.environ.get("TF_BUILD"):
+        return check_build(os.environ["TF_BUILD"])
+    for place in os.path.join(ROOT, "build", "gcc-release"), os.path.join(ROOT, "build"):
+        if os.path.exists(os.path.join(place, "tests", "bench", "tf-load")):
+            return check_build(place)
     raise SystemExit("there is no release build; make one with: cmake -S . -B build && cmake --build build\n"
                      "or name one in TF_BUILD")
 

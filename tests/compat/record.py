@@ -26,18 +26,21 @@ import release_cluster  # noqa: E402
 import release_copies  # noqa: E402
 import release_fleet  # noqa: E402
 import release_group  # noqa: E402
+import release_keepers  # noqa: E402
 import release_metered  # noqa: E402
 import release_outage  # noqa: E402
 import release_shared_spools  # noqa: E402
 import release_side_files  # noqa: E402
 import release_spools  # noqa: E402
 import release_surface  # noqa: E402
+import release_unread  # noqa: E402
+import release_warnings  # noqa: E402
 from releases import ROOT, extract, lines, run  # noqa: E402
 
 COMMIT = sys.argv[1]
 ARCHIVED = """backup car.key cert.pem clean clean-home every-key.conf expected.json key.pem killed killed-home
     postgres.conf postgres.sql pub.key relay.conf spool sub.key acl deploy dialling.conf
-    include passwords public.pem broker.password crl.pem""".split()
+    include passwords public.pem broker.password crl.pem tests""".split()
 ARCHIVED += release_spools.FILES + release_shared_spools.FILES
 ONLY_DURING_FAULTS = {"twofold_mqtt_refusal_loop", "twofold_peer_key_conflict", "twofold_peer_poor_uplinks"}  # metrics
 
@@ -71,6 +74,7 @@ max_message = 64KiB
 # The keys that make a relay dial others, or that exclude those of EVERY_KEY. This file is only checked.
 DIALLING = """[node]
 name = car1
+on_rename = stop
 previous_key = car.key
 public_address = relay.example.com:7420
 [peer "depot"]
@@ -84,6 +88,7 @@ peer = depot
 push = up/* cars/{{self}}/*
 pull = cmd/{{self}} cmd
 start = new
+max_age = 365d
 [bridge "cloud"]
 broker = mqtts://broker.example.com:8883
 push = "#" fleet/
@@ -107,11 +112,16 @@ on_damage = continue
 address = 0.0.0.0:7420
 [mesh]
 group = team@depot
-lan = eth*,wl*
+lan = eth*, wl*
 forward = ssh
+call = api/*
+keepers = kim
+[bridge "team"]
+peer = group:team@depot
+pull = all/* from/{{peer}}/*
 [limits]
 metered_bytes = 450MB
-metered_day = 14
+metered_day = 31
 """
 # Every other key except [store] url, which cannot be combined with a mirror and is in POSTGRES.
 EVERY_KEY = """[node]
@@ -143,6 +153,7 @@ manage = group:ops
 max_channels = 4
 priority = low
 metered = no
+keep_unread = yes
 [channel "*"]
 max_age = 7d
 max_bytes = 10GiB
@@ -231,6 +242,9 @@ anonymous = yes
 [topic "alarm/#"]
 channel = alarms
 store_qos0 = no
+[topic "cars/{{sender}}/#"]
+channel = readings
+min_qos = 1
 [admin]
 address = 127.0.0.1:0
 token_file = admin.token
@@ -373,7 +387,8 @@ def record_fleet(world, name, kind, files, server):
 
 def copy_programs(world):
     extract(COMMIT, world.folder, "deploy/examples/*.c", "deploy/examples/*.py", "deploy/examples/*.conf",
-            "deploy/python/twofold")
+            "deploy/python/twofold", "tests/unit/test_library_async.c", "tests/support/check_main.h",
+            "tests/support/temp_folder.h")
     shutil.copytree(os.environ["TF_BUILD"] + "/include", world.path("include"))
 
 
@@ -385,7 +400,10 @@ def record(world, start_server):
                               ("copies", release_copies.Copies, release_copies.FILES),
                               ("side-files", release_side_files.SideFiles, release_side_files.FILES),
                               ("group", release_group.Group, release_group.FILES),
-                              ("metered", release_metered.Metered, release_metered.FILES)):
+                              ("metered", release_metered.Metered, release_metered.FILES),
+                              ("unread", release_unread.Unread, release_unread.FILES),
+                              ("warnings", release_warnings.Warnings, release_warnings.FILES),
+                              ("keepers", release_keepers.Keepers, release_keepers.FILES)):
         for store, server in ("-embedded", None), ("-postgres", start_server()):
             fleets[name + store] = record_fleet(world, name + store, kind, files, server)
     fleets["cluster-postgres"] = record_fleet(world, "cluster-postgres", release_cluster.Cluster, release_cluster.FILES,

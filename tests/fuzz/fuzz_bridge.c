@@ -60,7 +60,7 @@ static void run_report(tf_slice in)
 /* No time that a peer states overflows, or turns an expiry into none. */
 static void run_clock(tf_slice in)
 {
-    const tf_own_clock own = {.wall_ms = 1700000000000, .stepped_ms = -5000};
+    const tf_own_clock own = {.wall_ms = 1700000000000, .stepped_ms = -5000, .since_ms = 1600000000000};
     const int64_t expiries[] = {1, own.wall_ms, INT64_MAX};
     uint8_t answer[TF_PEER_CLOCK_ANSWER_MAX];
     tf_peer_clock caller = {0};
@@ -89,8 +89,9 @@ static void run_clock_history(tf_slice in)
         memcpy(padded, in.data, in.len < sizeof(padded) ? in.len : sizeof(padded));
     }
     tf_rd_init(&r, tf_slice_of(padded, sizeof(padded)));
-    tf_clock_history_read(&history, &r);
+    tf_clock_history_read(&history, &r, 1);
     tf_clock_history_add(&history, 100000, 5000, true);
+    tf_clock_history_set_peer(&history, 90000, 1, 1);
     const tf_clock_moment then = tf_clock_history_find(&history, 50000, 100000);
     TF_ASSERT(then.period < history.count && tf_clock_history_time_off(&history, then, 0) < INT64_MAX);
     TF_ASSERT(tf_clock_history_lowest(&history, 0) <= 105000);

@@ -13,7 +13,8 @@ static void check_event(tf_slice text)
     tf_scenario_event event;
     tf_scenario_state before;
     tf_scenario_state after;
-    TF_ASSERT(tf_scenario_parse(&s, tf_slice_str("[nodes]\nrelay R\nclient A exec a\nclient B exec b\n"), &errors));
+    const char *nodes = "[nodes]\nrelay R\nclient A config a interfaces wlan0,wwan0 exec a\nclient B exec b\n";
+    TF_ASSERT(tf_scenario_parse(&s, tf_slice_str(nodes), &errors));
     if (!tf_scenario_add_event(&s, text, 0, none, &event, &errors)) {
         TF_ASSERT(errors.count > 0 && errors.list[0].text[0] != '\0');
         return;
@@ -25,6 +26,7 @@ static void check_event(tf_slice text)
     TF_ASSERT(memcmp(before.value, after.value, sizeof(after.value)) == 0);
     tf_scenario_state_at(&s, 1, TF_ROUTE_STREAM, TF_WAY_OUT, 1, &after);
     TF_ASSERT(memcmp(no_faults, after.value, sizeof(after.value)) == 0);
+    TF_ASSERT(after.condition == TF_CONDITION_HEALTHY && !tf_trace_is_set(&after.trace));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -210,10 +210,10 @@ class Member(Node):
     def has_saved_list(self):
         return os.path.isfile(os.path.join(self.data, "group"))
 
-    def wire_bytes(self, interface):
-        """Ethernet bytes in both directions."""
+    def wire_bytes(self, interface, ways=("rx", "tx")):
+        """Ethernet bytes."""
         stats = json.loads(self.site.lab.ip(self.name, "-j", "-s", "link", "show", interface))[0]["stats64"]
-        return stats["rx"]["bytes"] + stats["tx"]["bytes"]
+        return sum(stats[way]["bytes"] for way in ways)
 
     def count_packets(self, match):
         """Returns a function that tells how many packets with this nftables match it has sent since."""
@@ -243,6 +243,10 @@ class Site:
 
     def ip(self, namespace, *commands):
         field.run("ip", "-n", self.lab.names[namespace], "-batch", "-", text="\n".join(commands) + "\n")
+
+    def keeper_file(self):
+        """The example, for a machine of its own."""
+        return manual.example("keeper").replace("TICKET", self.ticket).replace(":7422", f":{PORT}") + DISK
 
     def add_relay(self, name, store=DISK):
         return Relay(self, name, next(self.ports), store)

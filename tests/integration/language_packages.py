@@ -4,11 +4,15 @@ A command is `TAG VERB ARGUMENT... NAME=VALUE...`, and its reply `TAG WORD...` o
 `publish` and `call` let the next command start before their reply. A body is `x` and hex digits, or a number of zeros.
 The target `@`, and the option `passes`, stand for the last reference received. `done` and `confirm` take an index into
 all messages taken. `flood`, `drain` and `borrow` repeat a publish, a consumption and a loan. Callbacks print lines too.
+`stream` publishes with numbered ids, and waits for room. `abandon` discards a publish's outcome, and `keep` leaves it
+for `collect`. `expiry` is that of the last message. `connect URI plain` sets no callback for the state. The drivers for
+C and Python have only the commands for channels, and run one at a time.
 """
 import functools
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -17,6 +21,8 @@ import lib
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAMS = ROOT / "tests/integration/programs"
 LANGUAGES = "go", "rust", "node"
+CLIENTS = "c", "python", "aio", *LANGUAGES
+CRATES = Path("/usr/share/cargo/registry")  # Debian's
 TEMPORARY = tempfile.TemporaryDirectory(prefix="twofold-test-")
 FOLDER = Path(TEMPORARY.name)
 LIBRARY = FOLDER / "build"  # a path without the checkout's spaces
@@ -26,9 +32,9 @@ LIBRARY = FOLDER / "build"  # a path without the checkout's spaces
 def environment():
     """For building and running against the library in $TF_BUILD."""
     LIBRARY.symlink_to(os.environ["TF_BUILD"])
-    version = (LIBRARY / "libtwofold.so").resolve().name.removeprefix("libtwofold.so.")
-    (FOLDER / "twofold.pc").write_text(f"Name: twofold\nDescription:\nVersion: {version}\n"
-                                       f"Cflags: -I{LIBRARY}/include\nLibs: -L{LIBRARY} -ltwofold\n")
+    installed = (LIBRARY / "twofold.pc").read_text()
+    fields = installed[installed.index("Name:"):]
+    (FOLDER / "twofold.pc").write_text(f"libdir={LIBRARY}\nincludedir={LIBRARY}/include\n{fields}")
     return {"PATH": "/usr/bin:/bin:" + os.environ["PATH"], "PKG_CONFIG_PATH": str(FOLDER),
             "LD_LIBRARY_PATH": str(LIBRARY), "NODE_EXTRA_CA_CERTS": "", "npm_config_offline": "true",
             "npm_config_update_notifier": "false", "GOROOT": "", "GOPROXY": "off", "GOFLAGS": "-buildvcs=false",
@@ -60,7 +66,9 @@ def program(language, source, *flags):
     if language == "node":
         install_node_package()
         return ["node", "--expose-gc", shutil.copy(source, output.parent)]
-    if language == "go":
+    if language == "c":
+        run("cc", f"-I{LIBRARY}/include", "-o", output, source, f"-L{LIBRARY}", "-ltwofold")
+    elif language == "go":
         run("go", "build", *flags, "-ldflags=-s", "-o", output, source, cwd=ROOT / "deploy/go")
     else:
         compile_crate(*flags)
@@ -69,8 +77,29 @@ def program(language, source, *flags):
     return [output]
 
 
+@functools.cache
+def cargo_program(source, feature=None, uses_tokio=False):
+    """Like `program`, through Cargo."""
+    project = Path(tempfile.mkdtemp(dir=FOLDER))
+    manifest = ['[package]\nname = "app"\nversion = "1.0.0"\nedition = "2021"', "[profile.dev]\ndebug = false",
+                f"[[bin]]\nname = 'app'\npath = '{source}'", "[dependencies]",
+                f"twofold = {{ path = '{ROOT}/deploy/rust', features = {[feature] if feature else []} }}"]
+    if uses_tokio:
+        if not list(CRATES.glob("tokio-1*")):
+            raise lib.Skip("librust-tokio-dev is not installed")
+        manifest.append('tokio = { version = "1", features = ["rt", "time"] }')
+        (project / ".cargo").mkdir()
+        (project / ".cargo/config.toml").write_text(
+            f'[source.crates-io]\nreplace-with = "debian"\n[source.debian]\ndirectory = "{CRATES}"\n')
+    (project / "Cargo.toml").write_text("\n".join(manifest))
+    run("cargo", "build", "--quiet", "--offline", "--target-dir=target", cwd=project)
+    return [project / "target/debug/app"]
+
+
 def driver(language, *flags):
-    file = {"go": "driver.go", "rust": "driver.rs", "node": "driver.mjs"}[language]
+    if language in ("python", "aio"):
+        return [sys.executable, PROGRAMS / "driver.py", language]
+    file = {"c": "driver.c", "go": "driver.go", "rust": "driver.rs", "node": "driver.mjs"}[language]
     return program(language, PROGRAMS / file, *flags)
 
 

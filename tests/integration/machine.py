@@ -20,7 +20,8 @@ class Controls(ctypes.Structure):
     """See tests/support/machine.c."""
     _fields_ = [(name, ctypes.c_int64)
                 for name in ("stepped_s", "passed_s", "holds_reads", "reads_held", "holds_syncs", "bad_inode",
-                             "bad_offset", "syncs", "refuses_devices", "thread_error", "moves_timers", "fails_syncs")]
+                             "bad_offset", "syncs", "refuses_devices", "thread_error", "moves_timers", "fails_syncs",
+                             "is_synchronized", "has_rtc", "boot")]
 
 
 def control(world, name="machine"):

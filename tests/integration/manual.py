@@ -1,7 +1,8 @@
 """The code blocks of the manual. Tests take them only through this module, so that test_manual.py can find unused ones.
 
-A page is named by its file in deploy/docs, or else by its path. Pass literal arguments to block() and program()."""
+A test names a block by its words or its heading, and never by its page. Pass a literal to block() and program()."""
 import collections
+import functools
 import re
 from pathlib import Path
 
@@ -9,41 +10,75 @@ ROOT = Path(__file__).resolve().parents[2]
 FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.M | re.S)
 HEADING_OR_FENCE = re.compile(r"^#+ ([^\n]*)|" + FENCE.pattern, re.M | re.S)
 
-# output: the `text` block that follows, or None
-Block = collections.namedtuple("Block", "kind text output")
+# output: the `text` block that follows, or None. heading: the nearest one above it. place: "FILE:LINE".
+Block = collections.namedtuple("Block", "kind text output heading page place")
 
 
-def read(page):
-    path = ROOT / "deploy/docs" / page
-    return (path if path.exists() else ROOT / page).read_text("utf-8")
+def read(path):
+    return (ROOT / path).read_text("utf-8")
 
 
-def blocks(page, start=None, stop=None):
-    """The blocks from the heading `start` to the heading `stop`, without those of the kind `text`."""
-    items = HEADING_OR_FENCE.findall(read(page))
-    headings = [heading for heading, _, _ in items]
-    items = items[headings.index(start) if start else 0:headings.index(stop) if stop else None]
-    return [Block(kind, text, output if next_kind == "text" else None)
-            for (heading, kind, text), (_, next_kind, output) in zip(items, items[1:] + [("", "", "")])
-            if not heading and kind != "text"]
+def pages():
+    guides = sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("deploy/docs/*.md"))
+    return ["README.md", "proto/WEBSOCKET.md", "deploy/python/API.md", *guides]
 
 
-def find(page, words):
-    found = [each for each in blocks(page) if words in each.text]
-    assert len(found) == 1, f"{len(found)} blocks of {page} contain {words!r}"
+def text():
+    return "\n".join(map(read, pages()))
+
+
+def prose(path):
+    """The page with empty lines in place of its blocks, so that the other lines keep their numbers."""
+    return FENCE.sub(lambda fence: "\n" * fence[0].count("\n"), read(path))
+
+
+def place(path, match):
+    """FILE:LINE of a match in the text of that file."""
+    line = match.string.count("\n", 0, match.start()) + 1
+    return f"{path}:{line}"
+
+
+def check(findings):
+    """Fails with all findings, each of which begins with its place."""
+    assert not findings, "\n" + "\n".join(findings)
+
+
+def blocks_of(page):
+    items = list(HEADING_OR_FENCE.finditer(read(page)))
+    heading = None
+    for item, following in zip(items, [*items[1:], None]):
+        title, kind, body = item.groups()
+        if title:
+            heading = title
+        elif kind != "text":
+            output = following[3] if following and following[2] == "text" else None
+            yield Block(kind, body, output, heading, page, place(page, item))
+
+
+@functools.cache
+def blocks():
+    """All blocks, without those of the kind `text`."""
+    return [each for page in pages() for each in blocks_of(page)]
+
+
+def find(words):
+    found = [each for each in blocks() if words in each.text]
+    assert found, f"no block of the manual contains {words!r}"
+    assert len(found) == 1, f"several blocks contain {words!r}: {', '.join(each.place for each in found)}"
     return found[0]
 
 
-def block(page, words):
+def block(words):
     """The text of the only block that contains these words."""
-    return find(page, words).text
+    return find(words).text
+
+
+def program(words):
+    """Likewise, with its expected output."""
+    found = find(words)
+    return found.text, found.output
 
 
 def example(name):
     """The file that `twofold example NAME` prints. test_manual.py checks the manual's excerpts against it."""
     return read(f"deploy/examples/{name}.conf")
-
-
-def program(page, words):
-    """Likewise, with its expected output."""
-    return find(page, words)[1:]

@@ -26,7 +26,7 @@ write = any
 """
 SHARED_ADDRESS = "127.0.0.1:1"  # nobody dials it
 SERVER_UNAVAILABLE = 0x88
-# Claims as they appear in a dump; node/mqtt/README.md has their format.
+# Claims as they appear in a dump; node/mqtt/FORMAT.md has their format.
 SECOND_RANK, THIRD_RANK = (f"{connection << 16:016x}" for connection in (2, 3))
 ASKING = f"01{THIRD_RANK}0{{16}}"
 TAKING = f"02{THIRD_RANK}0{{16}}"

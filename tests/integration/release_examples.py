@@ -1,10 +1,14 @@
 """Runs the files of `twofold example` on loopback, after a test has saved or edited them as NAME.conf."""
+import itertools
+import json
 import re
+import socket
 from pathlib import Path
 
 import lib
 import release_fleet
 from admin import Admin
+from releases import deliver, run
 
 from mqtt import wire  # release_surface has added tests/interop to the path
 
@@ -24,11 +28,12 @@ def on_loopback(text: str) -> str:
 
 
 class Node(Admin):
-    def __init__(self, world: lib.World, name: str, example: str, ticket: str = "") -> None:
+    def __init__(self, world: lib.World, name: str, example: str, ticket: str = "", binary: str = lib.TWOFOLD) -> None:
         super().__init__(world, name)
+        self.name, self.binary = name, binary
         text = on_loopback(Path(world.path(example + ".conf")).read_text("utf-8")).replace("TICKET", ticket)
-        self.relay = self.command("relay", "-c", world.write(name + ".running.conf", text), "--name", name,
-                                  "--listen", "127.0.0.1:0", "--print-uri")
+        self.relay = run(world, binary, "relay", "--data", self.data, "-c", world.write(name + ".running.conf", text),
+                         "--name", name, "--listen", "127.0.0.1:0", "--print-uri")
         self.uri = self.relay.out.wait_match(r"(twofold://[^?\n]+)[?\n]")[1].decode()
 
     def invite(self, group: str) -> str:
@@ -80,3 +85,35 @@ def run_group(world: lib.World) -> None:
     ann, bob = (Node(world, name, "member", east.invite("team")) for name in ("ann", "bob"))
     check_passes(world, ann, "all/chat", bob, "from/ann/chat")
     check_passes(world, bob, "to/ann", ann, "inbox/bob")
+
+
+def check_robot_reaches(world: lib.World, robot: Node, other: Node, receiver: socket.socket) -> None:
+    """The programs on each robot are of the other's release."""
+    def client(command: str, *arguments: str) -> lib.Program:
+        return run(world, other.binary, command, robot.uri, *arguments)
+
+    check_passes(world, robot, "live/pose", other, f"seen/{robot.name}/pose")
+    check_passes(world, other, f"to/{robot.name}/files", robot, f"private/{other.name}/files")
+    for command in ("members", "--json"), ("call", "~members", "list"):
+        rows = json.loads(client(*command).ends(lib.OK)[0])["members"]
+        assert [(row["name"], row["self"]) for row in rows] == [(robot.name, True), (other.name, False)], rows
+    run(world, robot.binary, "serve", other.uri, "api/door", "--ready", "--", "echo", other.name).out.wait_lines(1)
+    answer = client("call", other.name + "/api/door", "open", "--timeout", "1h").ends(lib.OK)[0]
+    assert answer.decode() == other.name + " open\n"
+    forward = client("forward", other.name + "/video", "--listen", "127.0.0.1:0")
+    with socket.socket(type=socket.SOCK_DGRAM) as camera:
+        camera.connect(("127.0.0.1", int(forward.out.wait_match(r":(\d+)\n")[1])))
+        deliver(lambda: camera.send(b"frame"), receiver, b"frame")
+
+
+def run_robots(world: lib.World, second_binary: str = lib.TWOFOLD) -> None:
+    east = Node(world, "east", "group-relay")
+    text = Path(world.path("robot.conf")).read_text("utf-8")
+    with socket.socket(type=socket.SOCK_DGRAM) as first, socket.socket(type=socket.SOCK_DGRAM) as second:
+        receivers = {}
+        for name, binary, receiver in ("r1", lib.TWOFOLD, first), ("r2", second_binary, second):
+            receiver.bind(("127.0.0.1", 0))
+            world.write(name + ".conf", text.replace(":5004\n", f":{receiver.getsockname()[1]}\n"))
+            receivers[Node(world, name, name, east.invite("team"), binary)] = receiver
+        for robot, other in itertools.permutations(receivers):
+            check_robot_reaches(world, robot, other, receivers[other])

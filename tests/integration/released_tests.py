@@ -11,12 +11,13 @@ import releases
 HANG = 600  # for a whole script, whose tests have their own limits
 
 
-def extract(world, release):
-    """The release's scripts keep their own helpers. The Python package is under test, so it is this tree's."""
+def extract(world, release, packages=("python",)):
+    """The release's scripts keep their own helpers and manual. The `packages` under test are this tree's."""
     source = Path(world.path("release"))
-    releases.extract(release, source, "deploy", "tests/integration", "tests/interop")
-    shutil.rmtree(source / "deploy/python")
-    (source / "deploy/python").symlink_to(Path(releases.ROOT, "deploy/python"))
+    releases.extract(release, source, "README.md", "deploy", "tests/integration", "tests/interop")
+    for package in packages:
+        shutil.rmtree(source / "deploy" / package)
+        (source / "deploy" / package).symlink_to(Path(releases.ROOT, "deploy", package))
     # Both generations of tests share the npm packages in the build folder, so they need the same lock file.
     for file in Path(releases.ROOT).glob("tests/interop/websocket/package*.json"):
         shutil.copy(file, source / "tests/interop/websocket")
@@ -27,8 +28,12 @@ def run_script(world, release, script, excluded):
     path = extract(world, release) / script
     names = set(re.findall(r"(?m)^def (test_\w+)", path.read_text("utf-8")))
     assert excluded <= names, f"{script} has no {excluded - names}"
+    run_cases(path, names - excluded)
+
+
+def run_cases(path, names):
     env = dict(os.environ, TF_QUICK="1", TF_LONG="", TF_TIMING="", TF_SUITE="")
-    program = lib.Program([sys.executable, path, *(names - excluded)], env=env)
+    program = lib.Program([sys.executable, path, *names], env=env)
     try:
         status = program.wait()
     finally:
@@ -37,7 +42,7 @@ def run_script(world, release, script, excluded):
     out = program.out.text()
     assert status == 0, re.sub(r"(?m)^ok .*\n", "", out) + program.err.tail()
     results = {name: result for result, name in re.findall(r"(?m)^(ok|skipped) +(test_\w+)", out)}
-    assert results.keys() == names - excluded, out
+    assert results.keys() == names, out
     if missed := re.findall(r"(?m)^skipped (test_\w+: (?!long;).*)", out):  # the sample has no long variants
         raise lib.Skip("; ".join([out.splitlines()[-1], *missed]))
 

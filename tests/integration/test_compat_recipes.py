@@ -1,5 +1,5 @@
-"""Scripts that edit the output of `twofold example` keep working. The recipes are those of release 0.6's manual, README
-and example scripts. Never change one to make a test pass (tests/compat/README.md)."""
+"""Scripts that edit the output of `twofold example` keep working. The recipes are those of the manual, README and
+example scripts of releases 0.6 and 0.7. Never change one to make a test pass (tests/compat/README.md)."""
 # sanitizers only in: all
 import configparser
 import fnmatch
@@ -12,6 +12,8 @@ import release_examples
 from releases import run
 
 VEHICLES, DEPOTS = ("vehicle", "mqtt-vehicle"), ("depot", "mqtt-depot")
+MEMBERS = "member", "robot"
+KEEPER = r"s/^.mesh.$/&\nkeepers = keeper/"
 SENDING_KEYS = {"priority", "metered"}
 SMALL_STORE = "\n[store]\nsegment_size = 256KiB\n"
 DOOR = """
@@ -216,6 +218,84 @@ def test_group_runs_without_the_lan(world):
     File(world, "group-relay")
     assert File(world, "member").sed("/^lan/d").check().get("mesh", "lan") is None
     release_examples.run_group(world)
+
+
+# Recipes since 0.7
+
+def test_modem_is_named_by_a_pattern(world):
+    for name in VEHICLES:
+        vehicle = File(world, name).sed("s/wwan0/ww*/g").sed(r"/^options = /s/$/\&keepalive=60s\&bond=yes/").check()
+        assert vehicle.get('peer "depot"', "options") == "uplinks=wlan0,ww*&metered=ww*&keepalive=60s&bond=yes"
+
+
+def test_comments_of_the_depot_are_turned_on(world):
+    for name in DEPOTS:
+        depot = File(world, name).sed(r"/^# \[admin\]/,/^$/s/^# //").sed("s/^# metered = no/metered = no/").check()
+        assert (depot.get("admin", "address"), depot.of_channel("maps", "metered")) == ("127.0.0.1:7421", "no")
+
+
+def test_waiting_for_a_backend_is_changed(world):
+    depot = File(world, "depot").replace("keep_unread = yes\n", "").check()
+    assert depot.of_channel("cars/car1/gps", "keep_unread") is None
+    depot = File(world, "mqtt-depot").sed("/^session_expiry = /c session_expiry = 90d").sed("/^min_qos = 1$/d").check()
+    assert (depot.get("mqtt", "session_expiry"), depot.get('topic "cars/{sender}/#"', "min_qos")) == ("90d", None)
+
+
+def test_topics_are_excluded_at_the_depot(world):
+    depot = File(world, "mqtt-depot").replace("cars/{sender}/#", "cars/{sender}/gps")
+    depot.append('[topic "unused/{sender}/#"]\nchannel = fleet/alarm fleet/data\n').check()
+    assert depot.get('topic "unused/{sender}/#"', "channel") == depot.get('topic "cars/{sender}/gps"', "channel")
+
+
+def test_stranded_readings_are_pushed_or_declared_local(world):
+    def mistyped():
+        return File(world, "mqtt-vehicle").replace("channel = up/data", "channel = upp/data")
+
+    local = mistyped().append('[channel "upp/data"]\nmax_age = 1d\n').check()
+    assert local.of_channel("upp/data", "max_age") == "1d"
+    File(world, "mqtt-depot")
+    mistyped().add('bridge "fleet"', "push = upp/data fleet/data").check()
+    release_examples.run_mqtt_fleet(world)
+
+
+def test_keepers_are_named(world):
+    for name in MEMBERS:
+        assert File(world, name).sed(KEEPER).check().get("mesh", "keepers") == "keeper"
+        assert File(world, name).replace("[mesh]", "[mesh]\nkeepers = cat").check().get("mesh", "keepers") == "cat"
+
+
+def test_keeper_gets_private_messages_and_files(world):
+    for name in MEMBERS:
+        file = File(world, name).sed(KEEPER).sed("s/^read = any, {peer}$/&, keepers/")
+        private = re.search(r'(?ms)^\[channel "private/\*"\]\n.*?\n\n', file.text)[0]
+        file.replace(private, private + private.replace("private/*", "kept/*/private/*")).check()
+        for channel in "to/car1", "to/car1/files":
+            assert file.of_channel(channel, "read") == "any, {peer}, keepers", (name, channel)
+        assert file.of_channel("kept/b/private/a/files", "max_bytes") == file.of_channel("to/car1/files", "max_bytes")
+
+
+def test_messages_of_a_group_are_kept_for_longer(world):
+    channels = "all/chat all/files to/car1 to/car1/files from/a/chat from/a/files inbox/a kept/b/inbox/a".split()
+    edits = (("s/^max_age = 30d/max_age = 90d/", "max_age", "90d"),
+             ("/^max_age = 30d/a keep_unread = yes", "keep_unread", "yes"))
+    for name, (script, key, value) in itertools.product(MEMBERS, edits):
+        file = File(world, name).sed(KEEPER).sed(script).check()
+        for channel in channels:
+            assert file.of_channel(channel, key) == value, (name, channel, key)
+
+
+def test_names_interfaces_and_ports_of_a_group_are_changed(world):
+    for name in MEMBERS:
+        file = File(world, name).add("node", "name = rover").sed("/^lan = /s/$/,br0/").check()
+        assert file.get("node", "name") == "rover" and file.get("mesh", "lan").endswith(",br0")
+    relay = File(world, "group-relay").sed("s/:7420/:443/").check()
+    assert (relay.get("node", "public_address"), relay.get("listen", "address")) == ("east.example:443", "0.0.0.0:443")
+
+
+def test_file_of_the_robots_runs_on_laptops(world):
+    File(world, "group-relay")
+    assert File(world, "robot").sed("/^on_rename = stop$/d").check().get("node", "on_rename") is None
+    release_examples.run_robots(world)
 
 
 lib.main(globals())

@@ -121,7 +121,7 @@ def test_closed_subscription_does_not_disturb_its_successor(world):
 
 def start_pool(world, relay):
     """The manual's pool. Each job reports its start, and ends when it has read a byte; an x makes it fail."""
-    source = manual.block("programs.md", "ThreadPoolExecutor")
+    source = manual.read("deploy/examples/pool.py")
     source = source.replace('"local"', f"{relay.uri!r}, identity={world.key('sub')!r}")
     source = source.replace("print(m.text)", "os.write(1, b'%d\\n' % m.seq); assert os.read(0, 1) != b'x'")
     source = source.replace("lambda *_: jobs.close()", "lambda *_: (jobs.close(), os.write(2, b'closed'))")

@@ -8,13 +8,29 @@ import signal
 import subprocess
 
 import lib
+import manual
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
+MAN_PAGE = "deploy/man/twofold.1"
+REFERENCE = "deploy/docs/reference.md"
 
 
 def text_of(*path):
     with open(os.path.join(ROOT, *path), encoding="utf-8") as file:
         return file.read()
+
+
+def place_of(path, words):
+    """Where the file first has these words."""
+    match = re.search(rf"{re.escape(words)}(?![\w-])", text_of(path).replace("\\-", "-"))
+    return manual.place(path, match) if match else f"{path}:1"
+
+
+def check_list(path, heading, listed, wanted):
+    """A missing name is reported at the heading of its list."""
+    missing = [f"{place_of(path, heading)}: {name} is missing" for name in sorted(set(wanted) - set(listed))]
+    unknown = [f"{place_of(path, name)}: the program has no {name}" for name in sorted(set(listed) - set(wanted))]
+    manual.check(missing + unknown)
 
 
 def options_in_help(world, command):
@@ -24,25 +40,25 @@ def options_in_help(world, command):
 
 
 def test_manual_has_every_option_and_no_other(world):
-    manual = text_of("deploy", "man", "twofold.1").replace("\\-", "-")
+    page = text_of(MAN_PAGE).replace("\\-", "-")
     known = {"--help", "--name", "-x"}
     for command in ("relay", "pub", "sub", "cat", "channel", "ping", "serve", "call", "ref", "backup", "restore",
                     "store", "keygen", "forward", "token", "status", "reload", "invite", "enroll", "peer",
                     "members"):
         options = options_in_help(world, command)
         assert options, command
-        for option in options:
-            assert re.search(rf"(?<![\w-]){option}(?![\w-])", manual), f"{option} of {command} is not in the manual"
+        described = {option for option in options if re.search(rf"(?<![\w-]){option}(?![\w-])", page)}
+        check_list(MAN_PAGE, f".SS twofold {command}", described, options)
         known |= options
-    told = set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", manual))
-    assert told <= known, f"the manual has unknown options: {told - known}"
+    told = set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", page))
+    manual.check([f"{place_of(MAN_PAGE, option)}: no command has {option}" for option in told - known])
 
 
 def test_manual_has_every_exit_code_of_the_help(world):
-    manual = text_of("deploy", "man", "twofold.1")
     codes = re.findall(r"\b(\d+) [a-z]", world.twofold("help").succeeds().decode().split("Exit codes:")[1])
     assert len(codes) > 5, codes
-    assert codes == re.findall(r"(?m)^\.B (\d+)$", manual)
+    listed = re.findall(r"(?m)^\.B (\d+)$", text_of(MAN_PAGE))
+    assert codes == listed, f"{place_of(MAN_PAGE, '.SH EXIT')}: it lists {listed}, and the help {codes}"
 
 
 def data_files():
@@ -55,7 +71,7 @@ def test_manual_has_every_file_of_the_data_directory_and_no_other(_world):
     section = text_of("deploy", "man", "twofold.1").replace("\\-", "-").split(".SH FILES\n")[1].split("\n.SH ")[0]
     entries = " ".join(re.findall(r"(?m)^\.TP\n(.*)", section))
     listed = {path.split("/")[0] for path in re.findall(r"\\f[BI]([^$].*?)\\fR", entries)}
-    assert listed == data_files(), listed ^ data_files()
+    check_list(MAN_PAGE, ".SH FILES", listed, data_files())
 
 
 def test_relay_writes_only_listed_files(world):
@@ -85,8 +101,8 @@ def test_example_configuration_is_good(world):
 
 
 def table_under(heading):
-    """The rows between this heading of the reference and the next one of its level."""
-    section = re.search(rf"(?ms)^(#+) {heading}\n(.*?)(?=^\1 |\Z)", text_of("deploy", "docs", "reference.md"))[2]
+    """The rows between this heading of the reference and the next one."""
+    section = re.search(rf"(?ms)^#+ {heading}\n(.*?)(?=^#|\Z)", text_of("deploy", "docs", "reference.md"))[1]
     return "".join(re.findall(r"(?m)^\|.*\n", section))
 
 
@@ -102,20 +118,23 @@ def test_man_pages_render_without_warnings(_world):
 def test_reference_has_the_uri_options(world):
     said = world.twofold("ping", f"twofold://{world.id('alice')}@127.0.0.1?x=1").ends(lib.USAGE)[1]
     options = set(re.split(", | or ", re.search(r"expected (.*)", said)[1]))
-    assert options == set(re.findall(r"`([a-z-]+)=", table_under("URI options"))), options
+    check_list(REFERENCE, "# URI options", re.findall(r"`([a-z-]+)=", table_under("URI options")), options)
 
 
 def test_reference_has_the_error_codes(_world):
     refusals = dict(re.findall(r'X\((?!NONE)\w+, "(\w+)", (\w+)', text_of("node", "base", "refusal.h")))
     rows = re.findall(r"`(\w+)` \| (Yes|No) ", table_under("Refusals by a relay"))
-    assert refusals == {code: "true" if retried == "Yes" else "false" for code, retried in rows}
+    check_list(REFERENCE, "# Refusals by a relay", dict(rows), refusals)
+    manual.check([f"{place_of(REFERENCE, f'`{code}` |')}: '{retried}' is wrong for {code}" for code, retried in rows
+                  if (retried == "Yes") != (refusals[code] == "true")])
     others = set(re.findall(r"`(\w+)`", table_under("Other codes")))
     enrollment = re.findall(r'X\((?!OK)\w+, "(\w+)"', text_of("node", "fleet", "registry.h"))
     library = re.findall(r'\[TF_ERR_\w+\] = "(\w+)"', text_of("node", "api", "error.c"))
-    assert enrollment and library and {*enrollment, *library} <= {*others, *refusals}
+    assert enrollment and library
     sources = "".join(text_of(path) for folder in ("node", "proto")
                       for path in glob.glob(f"{folder}/**/*.[ch]", root_dir=ROOT, recursive=True))
-    assert not [code for code in others if f'"{code}"' not in sources]
+    in_use = {code for code in others if f'"{code}"' in sources}
+    check_list(REFERENCE, "# Other codes", {*others, *refusals}, {*enrollment, *library, *refusals, *in_use})
 
 
 def test_help_has_the_flag_of_every_setting(world):

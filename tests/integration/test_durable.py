@@ -4,6 +4,7 @@ import signal
 import subprocess
 
 import lib
+import machine
 from lib import INTERRUPTED, OK, REFUSED, TIMEOUT
 
 
@@ -33,6 +34,34 @@ def test_the_next_one_goes_on_behind_what_was_printed(world):
     assert numbers(durable(world, relay, "--from", "2", "-n", "3").succeeds()) == [8, 9, 10]
     out, _ = durable(world, relay, "-W", "0.3").ends(TIMEOUT)
     assert out == b"" and cursors(world, relay) == {"d": 11}
+
+
+def test_file_is_synced_in_batches_before_messages_are_confirmed(world):
+    relay = world.relay()
+    fill(world, relay, 5000)
+    disk = machine.control(world)
+    with open(world.path("log"), "ab") as log:
+        def archive(*arguments):
+            return world.sub(relay.uri, "c", "--durable", "d", "--from", "first", *arguments, stdout=log)
+
+        disk.fails_syncs = 1
+        for arguments in (), ("--exec", "cat"):
+            failing = archive(*arguments)
+            assert failing.wait() == lib.NEGATIVE and "cannot sync stdout" in failing.err.text()
+            assert cursors(world, relay) == {"d": 1}
+        disk.fails_syncs = disk.syncs = 0
+        assert archive("-n", "5000").wait() == OK
+    assert cursors(world, relay) == {"d": 5001} and 0 < disk.syncs < 500
+
+
+def test_torn_line_of_a_file_is_ended_before_the_next_message(world):
+    relay = world.relay()
+    fill(world, relay, 2)
+    with open(world.write("log", "torn"), "a+b") as log:
+        for _ in range(2):
+            assert world.sub(relay.uri, "c", "--durable", "d", "--from", "first", "-n", "1", stdout=log).wait() == OK
+        log.seek(0)
+        assert log.read() == b"torn\n1\n2\n"
 
 
 def test_from_counts_when_there_is_no_position_and_others_have_their_own(world):

@@ -27,7 +27,7 @@ def compile_program(world, source):
 
 
 def test_programs_of_the_manual(world):
-    programs = [manual.block("programs.md", "/* app.c */"), manual.block("programs.md", "tf_node_open(")]
+    programs = [manual.block("/* app.c */"), manual.read("deploy/examples/events.c")]
     assert len(set(re.findall(r"\btf_relay_\w+", programs[0]))) == 5
     relay, closed = world.relay(allow=("alice",)), world.relay(data="closed")
     for text in programs:
@@ -38,7 +38,7 @@ def test_programs_of_the_manual(world):
 
 def test_options_of_a_send_reach_the_stored_message(world):
     options = 'TF_OPTIONS("id", "greeting", "meta", "en", "ttl", "1h")'
-    source = manual.block("programs.md", "/* app.c */").replace("5, NULL,", f"5, {options},")
+    source = manual.block("/* app.c */").replace("5, NULL,", f"5, {options},")
     app = compile_program(world, world.write("app.c", re.sub(r"\b\d+000\)", "TF_FOREVER)", source)))
     relay = world.relay(allow=("alice", "sub"))
     start = int(time.time())

@@ -119,7 +119,7 @@ def check_on_postgres(world: lib.World, release: str, is_depot_first: bool) -> N
 
 TESTS = {}
 for name, commit in (("0_3", releases.RELEASE_0_3), ("0_4", releases.RELEASE_0_4), ("0_5", releases.RELEASE_0_5),
-                     ("0_6", releases.RELEASE_0_6)):
+                     ("0_6", releases.RELEASE_0_6), ("0_7", releases.RELEASE_0_7)):
     for order, is_first in ("depots_first", True), ("vehicles_first", False):
         case = {"release": commit, "is_depot_first": is_first}
         TESTS[f"test_{name}_{order}"] = functools.partial(check_upgrade, store=SMALL, depots=1, **case)

@@ -2,6 +2,7 @@
 # needs all cores
 # takes long
 import glob
+import json
 import os
 import re
 import shlex
@@ -106,9 +107,28 @@ def check_prefix(world, flags):
 
 
 def test_install_this_build(world):
-    run(world, "cmake", "--install", os.environ["TF_BUILD"], "--prefix", world.path("prefix"))
+    for component in "Unspecified", "manual":  # this leaves the install_manifest.txt of the user's own installation
+        run(world, "cmake", "--install", os.environ["TF_BUILD"], "--component", component,
+            "--prefix", world.path("prefix"))
     sanitized = "TF_SANITIZE:BOOL=ON" in run(world, "cmake", "-N", "-L", os.environ["TF_BUILD"])
     check_prefix(world, ["-fsanitize=address,undefined"] if sanitized else [])
+
+
+def test_installation_has_the_objects_of_the_tests_and_optimizes_at_the_link(world):
+    def configure(*options):
+        """Returns the compiler's commands, and the options of the program's link."""
+        run(world, "cmake", "-S", ROOT, "-B", "build", "-G", "Ninja", *options)
+        with open(world.path("build/compile_commands.json"), encoding="utf-8") as file:
+            commands = {entry["command"] for entry in json.load(file)}
+        return commands, run(world, "ninja", "-C", "build", "-t", "commands", "-s", "node/twofold").split()
+
+    if not shutil.which("ninja") or not shutil.which("gcc"):
+        raise lib.Skip("it needs ninja and gcc")
+    world.env["CC"] = "gcc"
+    for_tests, quick_link = configure("-DTF_TESTS=ON", "-DTF_QUICK=ON")
+    for_installation, link = configure("-DTF_TESTS=OFF")
+    assert for_installation < for_tests, for_installation - for_tests
+    assert "-fno-lto" in quick_link and "-flto=auto" in link, (quick_link, link)
 
 
 def test_readme_install_outlives_its_checkout(world):

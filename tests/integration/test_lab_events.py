@@ -91,9 +91,9 @@ assert time.monotonic() - began >= 4 * 3000 * 8 / 96000
 
 
 def test_script_of_the_manual_runs_beside_a_background_command(world):
-    world.write("outage.sh", manual.block("scenarios.md", "# outage.sh"))
+    world.write("outage.sh", manual.read("deploy/examples/lab/outage.sh"))
     more = "client plain direct exec ! twofold remote ls | grep -w ^local\n"
-    backend, *_ = report(world, manual.block("scenarios.md", "# outage.scenario") + more)["programs"]
+    backend, *_ = report(world, manual.read("deploy/examples/lab/outage.scenario") + more)["programs"]
     assert (backend["outcome"], backend["passed"]) == ("stopped", True), backend
 
 
@@ -160,7 +160,7 @@ def test_scenario_that_fits_no_mode_cannot_run(world):
 def group_scenario(world):
     for name in "member", "group-relay":
         world.write(name + ".conf", manual.example(name))
-    return manual.block("scenarios.md", "# group.scenario")
+    return manual.read("deploy/examples/lab/group.scenario")
 
 
 def test_group_of_the_manual_runs_in_both_modes(world):
@@ -232,8 +232,8 @@ def test_npm_test_of_the_manual_runs_in_a_scenario(world):
         raise lib.Skip("npm is not installed")
     world.env["npm_config_update_notifier"] = "false"
     world.write("package.json", '{"scripts": {"test": "node --test"}}')
-    world.write("outage.test.mjs", manual.block("lab.md", "// outage.test.mjs"))
-    run = lab.report(lab.start(world, manual.block("lab.md", "# tests.scenario"), "--json", mode="forwarders"))
+    world.write("outage.test.mjs", manual.block("// outage.test.mjs"))
+    run = lab.report(lab.start(world, manual.block("# tests.scenario"), "--json", mode="forwarders"))
     assert "pass 1" in run["programs"][0]["output"] and "notes" not in run, run
 
 

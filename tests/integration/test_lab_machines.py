@@ -17,7 +17,7 @@ from lab import LAB, start
 from lab_python import PATH, accepts, environment, leftovers, new_lab, python, raises, relays, require_pytest, twofold
 from twofold.lab import Lab, Machine
 
-FLEET = manual.block("lab.md", "# fleet.py")
+FLEET = manual.read("deploy/examples/lab/fleet.py")
 EVERY_EXAMPLE = r'''import json, re, subprocess
 import pytest
 from twofold.lab import Lab, Machine
@@ -150,11 +150,12 @@ def require_module(name, package):
 
 
 def write_tests_of_the_manual(world, programs):
-    subprocess.run(manual.block("lab.md", "twofold example"), shell=True, check=True, cwd=world.folder,
+    subprocess.run(manual.block("twofold example $name"), shell=True, check=True, cwd=world.folder,
                    env={**world.env, "PATH": PATH})
     world.write("fleet.py", programs)
-    world.write("test_fleet.py", manual.block("lab.md", "# test_fleet.py"))
-    world.write("test_group.py", manual.block("lab.md", "# test_group.py"))
+    world.write("test_fleet.py", manual.read("deploy/examples/lab/test_fleet.py"))
+    world.write("test_command.py", manual.block("# test_command.py"))
+    world.write("test_group.py", manual.block("# test_group.py"))
 
 
 def test_command_waits_for_the_one_vehicle_that_is_offline(world):
@@ -395,7 +396,7 @@ def test_log_is_bounded_and_outlasts_a_crash(world):
 def test_only_a_failed_test_shows_events_and_warnings(world):
     world.write("depot.conf", manual.example("mqtt-depot"))
     world.write("json.conf", manual.example("mqtt-depot") + "[log]\nformat = json\n")
-    world.write("conftest.py", manual.block("lab.md", "# conftest.py"))
+    world.write("conftest.py", manual.read("deploy/examples/lab/conftest.py"))
     world.write("test_failures.py", FAILURES)
     out = pytest(world, "-s", "-rP", "--junitxml=junit.xml")
     assert "2 failed, 1 passed" in out and "car/passes" not in out and "nobody can log in" not in out, out
@@ -410,7 +411,7 @@ def test_only_a_failed_test_shows_events_and_warnings(world):
 def test_fleet_and_group_of_the_manual_pass(world):
     write_tests_of_the_manual(world, FLEET)
     out = pytest(world)
-    lib.check_unless_paused("4 passed" in out, 1.5, out)  # the command must reach the depot before it expires
+    lib.check_unless_paused("5 passed" in out, 1.5, out)  # the command must reach the depot before it expires
     assert not leftovers(world)
 
 
@@ -451,11 +452,41 @@ def test_every_example_file_runs_without_root_under_xdist(world):
     assert f"{count} passed" in out and not leftovers(world), out
 
 
+def write_wifi_test(world):
+    subprocess.run(manual.block("""printf '[channel "up/video"]"""), shell=True, check=True, cwd=world.folder,
+                   env={**world.env, "PATH": PATH})
+    world.write("test_wifi.py", manual.block("# test_wifi.py"))
+
+
+def test_vehicle_of_the_manual_leaves_wifi_without_root(world):
+    write_wifi_test(world)
+    assert "1 passed" in run_as_ordinary_user(world, "PYTHONPATH=deploy/python python3 -m pytest -q test_wifi.py")
+
+
+@lib.long
+def test_wifi_test_of_the_manual_finds_each_mistake(world):
+    require_pytest()
+    write_wifi_test(world)
+    correct = Path(world.path("vehicle.conf")).read_text()
+    used_lte = "DID NOT RAISE|< 100_000"
+    mistakes = [("&metered=wwan0", "", used_lte), ("metered = no", "", used_lte),
+                ("metered=wwan0", "metered=wwna0", used_lte + "|Invalid.*metered"),
+                ("wwan0", "wwna0", '(?s)== "smoke".*Timeout'), ("wlan0", "wlna0", '(?s)/video".*Timeout')]
+    runs = []
+    for n, (right, wrong, _) in enumerate(mistakes):
+        world.write(f"{n}.conf", correct.replace(right, wrong))
+        test = world.write(f"test_{n}.py", manual.block("# test_wifi.py").replace("vehicle.conf", f"{n}.conf"))
+        runs.append(python(world, "-m", "pytest", "-q", "--tb=short", test, python="/usr/bin/python3"))
+    for run, (_, _, symptom) in zip(runs, mistakes):
+        run.wait()
+        assert "1 failed" in run.out.text() and re.search(symptom, run.out.text()), run.out.text()
+
+
 @lib.long
 def test_first_test_of_the_manual_runs_in_a_virtual_environment(world):
     require_module("ensurepip", "python3-venv")
-    world.write("test_lost_ack.py", manual.block("lab.md", "# test_lost_ack.py"))
-    assert "1 passed" in run_as_ordinary_user(world, manual.block("lab.md", "-m venv"))
+    world.write("test_lost_ack.py", manual.block("# test_lost_ack.py"))
+    assert "1 passed" in run_as_ordinary_user(world, manual.block("pytest test_lost_ack.py"))
 
 
 lib.main(globals())

@@ -62,10 +62,10 @@ def write_fleet_files(world):
 def test_the_manuals_pytest_example_passes_without_root(world):
     if subprocess.run(["/usr/bin/python3", "-c", "import _pytest"], capture_output=True).returncode != 0:
         raise lib.Skip("python3-pytest is not installed")
-    test = manual.block("scenarios.md", "# test_truck.py")
+    test = manual.block("# test_truck.py")
     world.write("test_truck.py", test)
-    world.write("rights.conf", manual.block("scenarios.md", "# rights.conf"))
-    world.write("truck.scenario", manual.block("scenarios.md", "# truck.scenario"))
+    world.write("rights.conf", manual.block("# rights.conf"))
+    world.write("truck.scenario", manual.block("# truck.scenario"))
     assert len(test.splitlines()) == 10
     shutil.copytree(python_package.SOURCE, world.path("python"))  # the build may be in a private directory
     os.mkdir(world.path("bin"))
@@ -75,7 +75,7 @@ def test_the_manuals_pytest_example_passes_without_root(world):
            "TWOFOLD_LIBRARY": world.path("bin/libtwofold.so"), "PATH": world.path("bin") + ":/usr/bin:/bin"}
     preload = env.pop("LD_PRELOAD")
     os.chmod(world.write("bin/python3", f'#!/bin/sh\nLD_PRELOAD="{preload}" exec /usr/bin/python3 "$@"\n'), 0o755)
-    command = manual.block("scenarios.md", "--junit").split()
+    command = manual.block("--junit").split()
     if os.geteuid() == 0:
         subprocess.run(["chown", "-R", "65534:65534", world.folder], check=True)
         command = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", *command]
@@ -88,7 +88,8 @@ def test_the_manuals_pytest_example_passes_without_root(world):
 def check_fleet(world, mode):
     write_fleet_files(world)
     more = "[nodes]\nclient admin direct exec until twofold peer ls; do sleep 1; done\n"
-    run = lab.report(start(world, manual.block("scenarios.md", "# fleet.scenario") + more, "--json", mode=mode))
+    scenario = manual.read("deploy/examples/lab/fleet.scenario")
+    run = lab.report(start(world, scenario + more, "--json", mode=mode))
     assert run["totals"]["delivered"] == 50 and run["totals"]["longest_delay_us"] >= 1000000, run["totals"]
     assert run["programs"][0]["output"].endswith("return to base\n") and "car7" in run["programs"][2]["output"], run
 
@@ -141,6 +142,7 @@ def test_a_production_file_keeps_its_rules_but_not_its_key_store_or_addresses(wo
     world.write("depot.conf", f"""\ufeff[ Node ]
   DATA = {own}/data
 key: "{own}/key" # a comment
+previous_key = {own}/old-key
 accept = pinned
 [listen]
 address = 192.0.2.1:7420

@@ -1,4 +1,6 @@
-"""The packages for Go, Rust and Node: one table of situations for all three, through the lab. Go runs with -race."""
+"""One table of situations for the six clients: C's blocking one, Python's two, Go (with -race), Rust and Node.
+
+DIFFERENCES names the released results that differ. Rows with `in_each_language` concern only the three packages."""
 # sanitizers only in: all
 # takes long
 import contextlib
@@ -10,6 +12,7 @@ import shutil
 import signal
 import subprocess
 import time
+from datetime import datetime, timezone
 from pathlib import Path
 
 import python_package
@@ -19,15 +22,31 @@ import depots  # noqa: E402
 import lab  # noqa: E402
 import language_packages as packages  # noqa: E402
 import lib  # noqa: E402
+import machine  # noqa: E402
 import manual  # noqa: E402
 import reloading  # noqa: E402
-from language_packages import LANGUAGES, ROOT, word  # noqa: E402
+from language_packages import CLIENTS, LANGUAGES, PROGRAMS, ROOT, word  # noqa: E402
 from twofold.lab import Lab  # noqa: E402
 
 os.environ["PATH"] = os.pathsep.join([os.path.dirname(lib.TWOFOLD), os.path.dirname(lab.LAB), os.environ["PATH"]])
 IS_SANITIZED = bool(python_package.environment()["LD_PRELOAD"])
 PATIENT = lib.HANG * 1000  # ms, for a close that must not depend on the machine's speed
 RIGHTS = "".join(f'[channel "{name}"]\nread = any\nwrite = any\nmanage = any\n' for name in ("news*", "desk*"))
+
+# Each is a row of "Differences between the clients" in the manual.
+DIFFERENCES = {
+    "A publish fails, and nobody reads its outcome": {"node"},
+    "The relay refuses the key, and later accepts it": {"c"},
+    "An outage lasts two seconds": {"c"},
+    "A subscription's close reaches its timeout": {"python", "aio"},
+    "`done` after a takeover": {"c"},
+    "A message never gets its `done`": {"c"},
+    "Many publishes wait for a spool": {"c"},
+}
+
+
+def differs(language, situation):
+    return language in DIFFERENCES[situation]
 
 
 def environment(world):
@@ -58,16 +77,20 @@ def depot(world, settings=depots.MEMORY):
     assert not [each.err.text() for each in world.programs if "DATA RACE" in each.err.text()]
 
 
-def in_each_language(settings=depots.MEMORY):
+def in_each_language(settings=depots.MEMORY, languages=LANGUAGES):
     """Makes a test of check(world, network, language) for each."""
     def define(check):
-        for language in LANGUAGES:
+        for language in languages:
             def test(world, language=language):
                 with depot(world, settings) as network:
                     check(world, network, language)
             test.__dict__.update(check.__dict__)
             globals()[f"test_{check.__name__}_in_{language}"] = test
     return define
+
+
+def in_each_client(settings=depots.MEMORY):
+    return in_each_language(settings, CLIENTS)
 
 
 def stored(world, channel="news"):
@@ -85,6 +108,256 @@ def take(client, count=1):
 
 def await_state(client, connected):
     client.out.wait(lambda: client.out.text().rpartition("connected ")[2].startswith(connected), connected)
+
+
+def start_on_controlled_disk(world, language):
+    env = dict(world.env)
+    disk = machine.control(world)
+    preload = python_package.environment()["LD_PRELOAD"] + " " + world.env["LD_PRELOAD"]
+    client = start(world, language, finds_races=False, LD_PRELOAD=preload)
+    world.env = env
+    return client, disk
+
+
+def runtime_check(world, language, name):
+    if language == "rust":
+        return launch(world, [*packages.cargo_program(PROGRAMS / "on_tokio.rs", uses_tokio=True), name])
+    return launch(world, [*packages.program("node", PROGRAMS / "on_event_loop.mjs"), name])
+
+
+# All six clients
+
+def test_manual_lists_the_differences(_world):
+    section = manual.read("deploy/docs/clients.md").partition("## Differences between the clients")[2]
+    rows = [line.split(" | ")[0][2:] for line in section.partition("\n## ")[0].splitlines() if line.startswith("| ")]
+    assert set(DIFFERENCES) <= set(rows), rows
+
+
+@in_each_client()
+def refusals_have_the_same_codes(world, _network, language):
+    client = connect(world, language)
+    client.do("publish news 1 id=o1")
+    rows = {"publish news 1100000": "message_too_large", "publish secret 1": "forbidden", "publish n+ws 1": "usage",
+            "publish news 2 id=o1": "client_id_conflict", "subscribe secret": "forbidden"}
+    assert {command: client.fails(command) for command in rows} == rows
+    client.do("close", timeout=PATIENT)
+
+
+@in_each_client()
+def replaced_consumer_gets_no_more(world, network, language):
+    world.twofold("pub", "news", "--count", "1500").succeeds()  # enough to pause a subscription
+    client = connect(world, language)
+    for durable, name in ("single", "news"), ("pattern", "new*s"):
+        client.do("subscribe", name, durable=durable, start="first")
+        assert take(client) == [1]
+        with network.connect() as python, python.subscribe(name, durable=durable, start="first") as successor:
+            assert successor.next().seq == 1
+            client.do("publish", "desk", 0)  # its ack follows the takeover
+            assert client.fails("next") == "taken_over"
+            is_refused = client.reply(client.start("done", 0))[:1] == ["error"]
+            assert is_refused == differs(language, "`done` after a takeover")
+            assert successor.next().seq == 2
+    client.do("close", timeout=PATIENT)
+
+
+def test_replaced_sub_runs_no_more_commands(world):
+    with depot(world):
+        world.twofold("pub", "news", "--count", "1500").succeeds()
+        consumer = "sub", "news", "--durable", "d", "--from", "first"
+        old = world.twofold(*consumer, "--exec", f"echo $2; until [ -e '{world.path('go')}' ]; do sleep 0.05; done")
+        old.out.wait_lines(1)
+        world.twofold(*consumer, "-n", "1500").succeeds()
+        world.write("go", "")
+        out, err = old.ends(lib.REFUSED)
+        assert "taken_over" in err and len(out.split()) < 750, out  # the takeover may still have been on its way
+
+
+@in_each_client()
+def message_has_its_expiry(world, network, language):
+    client, expires = connect(world, language), datetime(2100, 1, 1, tzinfo=timezone.utc)
+    client.do("subscribe", "news")
+    with network.connect() as python:
+        for given, expected in (expires, expires.timestamp() * 1000), (None, 0):
+            python.publish("news", "", expires=given)
+            client.do("next")
+            assert int(client.do("expiry")[0]) == expected
+
+
+@in_each_language(languages=("c", *LANGUAGES))  # Python has no publish without a wait
+def unread_failure_fails_the_flush_or_the_close(world, network, language):
+    client = connect(world, language)
+    expected = [] if differs(language, "A publish fails, and nobody reads its outcome") else ["error", "forbidden"]
+    for number, ending in enumerate(("flush", f"close timeout={PATIENT}")):
+        client.do("flush")
+        network.now("both blackhole")  # or C's publish itself could get the refusal
+        client.do("abandon", f"secret{number}", 1)
+        network.heal()
+        assert client.reply(client.start(ending))[:2] == expected
+
+
+@in_each_language(languages=("go", "rust"))
+def failure_that_can_be_collected_fails_only_the_close(world, _network, language):
+    careful, careless = connect(world, language), connect(world, language)
+    for client in careful, careless:
+        client.do("keep", "secret", 1)
+        client.do("flush")
+    assert careful.fails("collect") == "forbidden"
+    careful.do("close", timeout=PATIENT)
+    assert careless.fails("close", timeout=PATIENT) == "forbidden"
+    careless.err.wait_for("unchecked publishes failed: 1")
+
+
+@in_each_language(languages=("go", "rust"))
+def close_that_times_out_logs_the_unchecked_publishes(world, network, language):
+    client = connect(world, language)
+    network.now("both blackhole")
+    client.do("abandon", "news", 1)
+    assert client.fails("close", timeout=100) == "timeout sent"
+    client.err.wait_for("unchecked publishes had no ack at the close: 1")
+
+
+@in_each_client()
+def publisher_waits_for_room_and_keeps_the_order(world, network, language):
+    client = connect(world, language, finds_races=False, routes="stream")
+    count = 75 if language in LANGUAGES else 20  # megabytes, beyond the client's queue
+    if language in LANGUAGES:
+        network.now("kill depot")
+        await_state(client, "false")
+    streaming = client.start("stream", "news", count, 1000000)
+    if language in LANGUAGES:
+        client.out.wait_for("queued 66")
+        assert language == "node" or "queued 70" not in client.out.text()  # a promise does not block
+        network.heal()
+    client.result(streaming)
+    client.do("close", timeout=PATIENT)
+    with network.connect(routes="stream") as python, python.subscribe("news", start=count - 10) as news:
+        assert [news.next().id for _ in range(11)] == [f"n{number}" for number in range(count - 11, count)]
+
+
+@in_each_client()
+def spooled_publishes_share_a_sync_and_wait_for_it(world, network, language):
+    client, disk = start_on_controlled_disk(world, language)
+    client.do("connect", "local", spool="outbox")
+    client.do("publish", "news", 1)
+    client.do("flush")
+    network.now("both blackhole")
+    is_serial = differs(language, "Many publishes wait for a spool")
+    before, disk.holds_syncs, count = disk.syncs, 1, 20 if is_serial else 1000
+    burst = client.start("flood" if language == "python" else "stream", "news", count, 100)
+    lib.until(lambda: disk.syncs > before)
+    if language == "python":  # each publish has a thread
+        lib.until(lambda: len(os.listdir(f"/proc/{client.process.pid}/task")) > count)
+    elif not is_serial:
+        client.out.wait_for(f"queued {count - 1}")
+    last = client.start("publish", "news", 1)
+    assert last not in client.out.text()
+    disk.holds_syncs = 0
+    for tag in burst, last:
+        client.result(tag)
+    assert disk.syncs - before >= count if is_serial else disk.syncs - before <= 50, disk.syncs - before
+    client.kill()
+    network.heal()
+    connect(world, "python", spool="outbox").do("flush")
+    assert len(stored(world)) == count + 2
+
+
+@in_each_language(languages=("aio", "node"))
+def burst_beyond_the_size_of_its_spool_keeps_the_order(world, network, language):
+    client = connect(world, language, spool="outbox", spool_size="4MiB", routes="stream")
+    client.do("stream", "news", 1200, 5000)
+    with network.connect() as python, python.subscribe("news", start="first") as news:
+        assert [news.next().id for _ in range(1200)] == [f"n{number}" for number in range(1200)]
+
+
+@in_each_language(languages=("aio", "node"))
+def failed_sync_fails_the_burst(world, _network, language):
+    client, disk = start_on_controlled_disk(world, language)
+    client.do("connect", "local", spool="outbox")
+    client.do("publish", "news", 1)
+    disk.fails_syncs = 1
+    assert client.fails("stream", "news", 20, 1) == "io sent"
+
+
+def test_refusal_is_final_unless_the_client_keeps_dialling(world):
+    allowed = reloading.keys(world, "caller", *CLIENTS)
+    relay = reloading.Relay(world, "relay", allowed)
+    pairs = {language: (start(world, language), start(world, language)) for language in CLIENTS}
+    for language, (plain, patient) in pairs.items():
+        plain.do("connect", relay.uri, identity=world.key(language))
+        patient.do("connect", relay.uri, identity=world.key(language), stop_when_refused="no")
+    relay.reload(reloading.keys(world, "caller"))
+    for language, (plain, patient) in pairs.items():
+        lib.until(lambda: plain.reply(plain.start("publish", "news", 0))[:2] == ["error", "unauthorized"])
+        for client in (plain, patient) if language in LANGUAGES else ():
+            client.out.wait_for("connected false unauthorized")
+    relay.reload(allowed)
+    for language, (plain, patient) in pairs.items():
+        patient.do("publish", "news", 0)
+        if differs(language, "The relay refuses the key, and later accepts it"):
+            lib.until(lambda: plain.reply(plain.start("publish", "news", 0))[0] != "error")
+        else:
+            assert plain.fails("publish", "news", 0) == "unauthorized"
+
+
+def test_outage_is_logged_unless_there_is_a_callback(world):
+    with depot(world) as network:
+        silent = [connect(world, language) for language in LANGUAGES]
+        clients = {language: start(world, language) for language in CLIENTS}
+        for client in clients.values():
+            client.do("connect", "local", "plain")
+        network.now("kill depot")
+        late = launch(world, [*example("node", "consume"), "local:9"])
+        for language, client in [*clients.items(), ("node", late)]:
+            if differs(language, "An outage lasts two seconds"):
+                silent.append(client)
+            else:
+                client.err.wait_for("waiting for the relay: ")
+        assert not [client.shown() for client in silent if "waiting for the relay" in client.err.text()]
+        assert late.err.text().count("waiting for the relay") == 1
+
+
+def test_asynchronous_client_gets_no_warning_unasked(world):
+    source = world.write("warnings.c", """#include <twofold_async.h>
+        int main(void) {
+            tf_async *client;
+            int warnings = 0;
+            const tf_async_request request = {1, 3000, NULL};
+            if (tf_async_open(&client, "local:9", &request) != TF_OK) return 100;
+            for (const tf_event *event; (event = tf_async_pull(client, TF_FOREVER)) != NULL;)
+                warnings += tf_event_type(event) == TF_EVENT_WARNING;
+            return warnings;
+        }""")
+    launch(world, packages.program("c", source)).ends(0)
+
+
+@lib.timed
+def test_closing_a_subscription_has_a_time_limit(world):
+    clients = {language: start(world, language) for language in CLIENTS}
+    disk = machine.control(world)
+    relay = world.relay("--accept", "any")
+    world.twofold("pub", relay.uri, "news", "tea").ends(0)
+    for language, client in clients.items():
+        client.do("connect", relay.uri)
+        client.do("subscribe", "news", durable=language, start="first")
+        client.do("next")
+    disk.holds_syncs = 1
+    for language, client in clients.items():
+        client.do("done", 0)
+        expected = [] if differs(language, "A subscription's close reaches its timeout") else ["error", "timeout"]
+        reply = client.reply(client.start("unsubscribe", timeout=100))
+        lib.check_unless_paused(reply[:2] == expected, 1, (language, reply))
+    disk.holds_syncs = 0
+
+
+@in_each_client()
+def message_without_done_is_reported(world, _network, language):
+    world.twofold("pub", "news", "--count", "200").succeeds()
+    client = connect(world, language)
+    for command in "subscribe news durable=d start=first", "drain 3", "next", "drain 196", f"close timeout={PATIENT}":
+        client.do(command)
+    assert position(world) == 4
+    if not differs(language, "A message never gets its `done`"):
+        client.err.wait_for("message 4 of news is not done")
 
 
 # Publishing
@@ -142,7 +415,7 @@ def deadlines_hold_in_an_outage_and_an_unsent_message_is_never_stored(world, net
     client.start("publish", "news", b"stale", ttl=50)
     assert client.fails("publish", "news", b"hasty", timeout=100) == "timeout"
     assert client.fails("publish", "news", 1100000) == "message_too_large"
-    if language != "rust":  # it has no cancellation
+    if language != "rust":  # see dropped_future_is_withdrawn
         client.do("check_offline")
     network.heal()
     assert client.result(patient)[0] == "1"
@@ -459,6 +732,67 @@ def test_node_server_outlives_its_right_and_fails_with_its_key(world):
 
 # Each language's own ways
 
+@in_each_language(languages=("rust", "node"))
+def backlog_lets_timers_run(world, _network, language):
+    world.twofold("pub", "news", "--count", "300").succeeds()
+    runtime_check(world, language, "backlog").ends(0)
+
+
+@in_each_language(languages=["node"])
+def answer_leaves_before_the_next_handler_starts(world, network, language):
+    runtime_check(world, language, "answers").out.wait_for("serving")
+    with network.connect() as python:
+        calls = {name: python.start_call("desk", name) for name in ("first", "second", "third")}
+        python.publish("news", "after the calls")
+        for name, call in calls.items():
+            world.write(name, "")
+            assert call.result() == b""
+
+
+@in_each_language(languages=["node"])
+def usual_idioms_work(world, _network, language):
+    runtime_check(world, language, "conveniences").ends(0)
+
+
+@in_each_language(languages=["rust"])
+def dropped_future_is_withdrawn(world, network, language):
+    server = connect(world, language)
+    server.do("serve", "desk")
+    client = runtime_check(world, language, "withdrawal")
+    client.out.wait_for("connected")
+    network.now("both blackhole")
+    client.out.wait_for("withdrawn")
+    network.heal()
+    assert "never awaited: 1\n" in client.ends(0)[1]
+    assert stored(world) == [b"wanted"] and "hanging" not in server.out.text()
+
+
+@in_each_language(languages=["rust"])
+def destructor_may_block_and_panic(world, _network, language):
+    runtime_check(world, language, "destructor").ends(0)
+    assert stored(world) == [b"released", b"after"]
+
+
+@in_each_language(languages=["go"])
+def context_of_a_handler_ends_only_with_the_connection(world, network, language):
+    server, caller = connect(world, language), connect(world, language)
+    server.do("serve", "desk")
+    caller.start("call", "desk", "await_end", b"")
+    server.out.wait_for("waiting")
+    caller.fails("close", timeout=1)
+    server.do("withdraw")
+    network.now("kill depot")
+    await_state(server, "false")
+    assert "context ended" not in server.out.text()
+    server.reply(server.start("close", timeout=100))
+    server.out.wait_for("context ended")
+
+
+@in_each_language()
+def library_is_found_through_its_variable(world, _network, language):
+    start(world, language, LD_LIBRARY_PATH="").do("connect", "local")
+
+
 @in_each_language()
 def concurrent_use_follows_the_language(world, _network, language):
     connect(world, language).do("check_online")
@@ -505,7 +839,7 @@ def test_missing_or_older_library_says_what_to_install(world):
     world.write("unusable/libtwofold.so.0", "")
     packages.run("cc", "-shared", "-o", world.path("older/libtwofold.so.0"), world.write("older.c", "int tf_version;"))
     for language, folder in itertools.product(LANGUAGES, ("older", "unusable")):
-        client = start(world, language, LD_LIBRARY_PATH=world.path(folder))
+        client = start(world, language, LD_LIBRARY_PATH=world.path(folder), TWOFOLD_LIBRARY="")
         if language == "node":
             text = client.ends(1)[1]
         else:
@@ -515,9 +849,9 @@ def test_missing_or_older_library_says_what_to_install(world):
 
 # Installing, and the examples
 
-MANUAL = {"go": (manual.block("programs.md", "go mod init"), manual.block("programs.md", "go run .")),
-          "rust": (manual.block("programs.md", "cargo new"), manual.block("programs.md", "cargo run")),
-          "node": (manual.block("programs.md", "npm pack"), manual.block("programs.md", "node publish.mjs"))}
+MANUAL = {"go": ("main.go", manual.block("twofold.StartLast()"), manual.program("go run .")),
+          "rust": ("src/main.rs", manual.block("use twofold::{"), manual.program("cargo run")),
+          "node": ("order.mjs", manual.block('{ id: "order-18" }'), manual.program("node order.mjs"))}
 
 
 def example(language, name):
@@ -540,20 +874,50 @@ def manual_installs_the_package_and_examples_run(world, _network, language):
         script = commands.replace("REPOSITORY", shlex.quote(repository.as_uri()))
         return launch(world, ["env", "-C", folder, "bash", "-ec", script]).ends(0)[0].decode()
 
-    install, first_run = MANUAL[language]
-    run(install, home)
+    file, source, (first_run, output) = MANUAL[language]
+    (install,) = [block for block in manual.blocks_of(f"deploy/{language}/README.md") if block.heading == "Install"]
+    run(install.text, home)
     shutil.rmtree(repository)
     assert os.listdir(home) == ["shop"]
+    (home / "shop" / file).write_text(source)
     for _ in range(2):
-        assert run(first_run, home / "shop") == "stored order-18 as message 1\n"
+        assert run(first_run, home / "shop") == output
+    if language == "go":
+        run("go mod vendor", home / "shop")
 
     consumer = launch(world, [*example(language, "consume"), "local"])
     consumer.out.wait_for('"2 valves"')
     consumer.signal(signal.SIGTERM)
     consumer.ends(0)
     assert position(world, "orders") == 2
+    for _ in range(2):
+        publisher = launch(world, [*example(language, "publish"), "local", "order-19", "tea"])
+        assert publisher.ends(0)[0] == b"stored order-19 as message 2\n"
     output = launch(world, [*example(language, "lend"), "local"]).succeeds()
     assert output.replace(b"twofold: ", b"") == b"done: unlock\ntaken_back: the loan has ended\n"
+
+
+def test_static_programs_publish_to_a_host_name_without_the_library(world):
+    if IS_SANITIZED or not Path(os.environ["TF_BUILD"], "libtwofold.a").exists():
+        raise lib.Skip("it needs the static library of a build without AddressSanitizer")
+    uri = world.relay("--accept", "any").uri.replace("127.0.0.1", "localhost")
+    world.write("libtwofold.so.0", "")  # hides an installed one
+    # Go's cache ignores pkg-config's answer, so a folder of its own keeps it from using an earlier run's path.
+    module = shutil.copytree(ROOT / "deploy/go", world.path("module"))
+    packages.run("go", "build", "-tags=twofold_static", "-o", world.path("shop"), "./examples/publish", cwd=module)
+    programs = world.path("shop"), *packages.cargo_program(ROOT / "deploy/rust/examples/publish.rs", "static")
+    for seq, program in enumerate(programs, 1):
+        needed = subprocess.run(["ldd", program], capture_output=True, text=True).stdout
+        assert {line.split(".")[0].strip() for line in needed.splitlines() if "=>" in line} <= {
+            "libc", "libgcc_s", "libm"}, needed
+        run = launch(world, [program, uri, f"o{seq}", "tea"], LD_LIBRARY_PATH=world.folder, TWOFOLD_LIBRARY="")
+        assert run.ends(0)[0].decode() == f"stored o{seq} as message {seq}\n"
+
+
+def test_go_without_cgo_says_so(world):
+    packages.run("go", "version")
+    build = launch(world, ["env", "-C", ROOT / "deploy/go", "go", "build"], CGO_ENABLED="0", LD_PRELOAD="")
+    assert build.wait() != 0 and build.err.text().count("undefined") == 1 and "needs_cgo" in build.err.text()
 
 
 def test_gap_and_replaced_relay_are_logged_by_default(world):

@@ -66,12 +66,12 @@ def start_owner(member):
 def test_calls_and_udp_by_name_need_no_relay(site):
     a, b = site.add("a", "b")
     site.east.kill()
-    b.start().shell(manual.block("mesh.md", "twofold serve")).out.wait_lines(1)
-    command, answer = manual.program("mesh.md", "b/api/door")
+    b.start().shell(manual.block("serve local api/door")).out.wait_lines(1)
+    command, answer = manual.program("b/api/door")
     for caller in a.start(), b:
         assert caller.shell(command.replace("10s", "1h")).ends(OK)[0].decode() == answer
     b.serve_echo(5004)
-    a.shell(manual.block("mesh.md", "b/video")).out.wait_lines(1)
+    a.shell(manual.block("b/video")).out.wait_lines(1)
     a.await_echo(6000).ends(OK)
 
 
@@ -186,7 +186,7 @@ def test_robot_that_returns_skips_old_poses(site):
     b.kill()
     a.publish("live/pose", *map(str, range(2000)))
     until(lambda: a.admin.status("?match=live/pose")["channels"][0]["messages"] < 100)
-    a.shell(manual.block("mesh.md", "live/pose").replace("2s", "1h")).ends(OK)
+    a.shell(manual.block("live/pose").replace("2s", "1h")).ends(OK)
     b.start().client("sub", "seen/*/pose", "--from", "first").out.wait_for('"x": 1.5')
     assert b.admin.status()["totals"]["accepted"] < 100
     assert "has missed" not in str(b.group()["warnings"])
@@ -250,9 +250,9 @@ def test_video_of_the_manual_arrives_whole(site):
     b.drop_from_lan("numgen random mod 50 0")
     a.shell("ffmpeg -f lavfi -i testsrc2=size=320x180:duration=10 -c:v libx264 -preset ultrafast clip.mp4").ends(OK)
     whole = "&tlpktdrop=0&connect_timeout=60000'"  # a busy machine must not make SRT give up
-    receiver = b.shell(manual.block("mesh.md", "received.ts").replace("listener'", "listener" + whole))
-    a.shell(manual.block("mesh.md", "b/video")).out.wait_lines(1)
-    a.shell(manual.block("mesh.md", "clip.mp4").replace("=5'", "=5" + whole)).ends(OK)
+    receiver = b.shell(manual.block("received.ts").replace("listener'", "listener" + whole))
+    a.shell(manual.block("b/video")).out.wait_lines(1)
+    a.shell(manual.block("clip.mp4").replace("=5'", "=5" + whole)).ends(OK)
     receiver.wait()
     assert frames("received.ts")[:200] == frames("clip.mp4")[:200] != []  # the receiver discards its buffer at the end
 

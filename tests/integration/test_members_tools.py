@@ -30,7 +30,7 @@ def test_members_lists_the_group_for_any_local_program(site):
     a, b = site.add("a", "b")
     site.enroll("c", site.ticket)
     a.wait_sees(b="lan", c="away")
-    command, shown = manual.program("mesh.md", "twofold members")
+    command, shown = manual.program("twofold members")
     assert a.shell(command).ends(OK)[0].decode() == shown
     group = list_group(a)
     assert group["members"][:2] == [{"name": "a", "id": a.id, "state": "online", "via": None, "self": True},
@@ -144,7 +144,7 @@ def test_command_of_the_service_runs_the_members_file(site):
     start = unit.partition("ExecStart=/usr/bin/")[2].partition("\n")[0]
     script = (f'set -e; sudo() {{ "$@"; }}\n'
               f'systemctl() {{ [ $1 = enable ] || STATE_DIRECTORY="$PWD/a" exec {start}; }}\n'
-              + manual.block("mesh.md", "systemctl"))
+              + manual.block("sudo cp member.conf"))
     a.shell(script.replace("/etc/twofold/", "")).err.wait_for("session_started")
     wait_connected([a, b], "lan")
     assert list_group(a)["self"] == "a"

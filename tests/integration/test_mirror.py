@@ -215,7 +215,7 @@ def test_n9_message_above_the_mirrors_limit_is_a_gap(world):
 
 
 def test_manual_example(world):
-    texts = manual.block("mesh.md", "CAR_ID"), manual.block("mesh.md", "DEPOT_ID")
+    texts = manual.block("CAR_ID"), manual.block("DEPOT_ID")
     depot = start(world, "depot", texts[0].replace("CAR_ID", world.id("car")))
     car = start(world, "car", texts[1].replace("DEPOT_ID", depot.node).replace("DEPOT_URI", depot.uri))
     send(world, depot, "hello", name="car7/a")

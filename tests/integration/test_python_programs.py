@@ -1,5 +1,6 @@
 """Python programs as processes: installation, the examples through outages, Ctrl-C, exit and fork."""
 import json
+import pathlib
 import re
 import shutil
 import signal
@@ -8,6 +9,7 @@ import sys
 import zipfile
 
 import lib
+import machine
 import manual
 import mesh
 import reloading
@@ -34,7 +36,7 @@ def pip(world, *arguments):
 def check_manual_programs(world, **how):
     """The first programs of the manual run as written, and print the next block."""
     relay = mesh.relay(world, "relay")
-    programs = manual.program("programs.md", "with twofold.connect(sys"), manual.program("programs.md", "asyncio.run")
+    programs = manual.program("with twofold.connect(sys"), manual.program("twofold.aio.connect")
     for program, output in programs:
         assert start(world, "-c", program, relay.uri, **how).succeeds().decode() == output
 
@@ -131,6 +133,31 @@ def test_examples_run_through_a_cut_of_each_route_and_a_relay_restart(world):
         program.signal(signal.SIGINT)
         assert "Traceback" not in program.ends(lib.INTERRUPTED)[1]
     assert [json.loads(line)["body"] for line in archive.out.text().splitlines()] == sent
+
+
+def test_archive_example_confirms_only_what_it_has_synced(world):
+    def archive(sync):
+        return script(world, relay, f"""import runpy
+sys.stdout, sys.argv, os.fdatasync = open('log', 'a'), ['archive.py', KEY, URI, 'c*'], {sync}
+runpy.run_path({str(ROOT / "deploy/examples/archive.py")!r}, run_name='__main__')""")
+
+    def positions():
+        return [cursor["next"] for cursor in machine.info(world, relay)["cursors"]]
+
+    relay = world.relay(allow=("pub", "app"))
+    world.pub(relay.uri, "c", "--count", "500").succeeds()
+    assert "the sync fails" in archive("lambda _: sys.exit('the sync fails')").ends(1)[1]
+    assert positions() == [1]
+    world.write("log", "{torn")
+    counting = archive("lambda _: print('sync', file=sys.stderr)")
+    lib.until(positions, lambda found: found == [501])
+    assert counting.err.text().count("sync") < 100
+    world.pub(relay.uri, "c", "last").succeeds()
+    log = pathlib.Path(world.path("log"))
+    lib.until(lambda: "last" in log.read_text())
+    counting.signal(signal.SIGTERM)
+    counting.ends(0)
+    assert [json.loads(line)["seq"] for line in log.read_text().splitlines()[1:]] == list(range(1, 502))
 
 
 def test_lost_name_is_logged_and_ends_the_example(world):

@@ -131,7 +131,7 @@ def test_directories_of_idle_channels_beyond_the_newest_64_are_removed(world):
     for number in range(64):
         client.do("publish", f"newer{number}", "x")
     client.do("flush")
-    client.do("list")
+    client.do("trim", "newer0", 1)  # a round trip, during which the last channels count as empty
     clock.passed_s += 601
     client.do("publish", "other", "x")
     kept = {"lock", "other.spool", "refused.spool", *(f"newer{number}.spool" for number in range(64))}
@@ -361,8 +361,8 @@ def test_publish_whose_sync_has_failed_can_be_retried_with_its_id(world):
 def test_sensors_of_the_manual_send_what_a_killed_run_has_left(world):
     relay = stopped_relay(world)
     world.twofold("remote", "add", "local", world.env["TWOFOLD_URI"]).ends(lib.OK)
-    script = manual.block("programs.md", "# level.py")
-    sensor = start_c(world, world.write("level.c", manual.block("programs.md", "/* level.c */")))
+    script = manual.block("# level.py")
+    sensor = start_c(world, world.write("level.c", manual.block("/* level.c */")))
     lib.until(lambda: any(b"-172" in path.read_bytes()  # the end of its id, and its body
                           for path in Path(world.folder).glob("outbox/*/log/*")))
     sensor.kill()

@@ -302,7 +302,7 @@ def test_roles_show_in_status_stats_and_log(site):
 
 
 def test_recipe_keeps_the_history_and_sends_no_stale_live_data(world):
-    recipe = manual.block("uplinks.md", "sensor | tee")
+    recipe = manual.block("sensor | tee")
     relay = reloading.Relay(world, "relay", ALLOW_ALL)
     path = world.forwarder(relay)
     world.twofold("remote", "add", "depot", f"twofold://{relay.id}@127.0.0.1:{path.port}").succeeds()

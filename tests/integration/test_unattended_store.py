@@ -224,7 +224,7 @@ def test_rsync_recipe_continues_after_a_restart(world):
     inbox = pathlib.Path(world.path("inbox"))
     inbox.mkdir()
     login = f"-F none -i {key} -l {getpass.getuser()} -oStrictHostKeyChecking=no -oUserKnownHostsFile=/dev/null"
-    ssh, recipe = manual.block("fleet.md", "rsync --partial").splitlines()
+    ssh, recipe = manual.block("rsync --partial").splitlines()
     ssh = ssh.replace("twofold", lib.TWOFOLD).replace("ssh", f"exec ssh {login}", 1)
     world.programs.append(lib.Program(["sh", "-c", ssh], env=world.env))
     assert b"load average" in world.programs[-1].ends(lib.OK)[0]

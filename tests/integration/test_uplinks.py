@@ -351,8 +351,8 @@ def test_p3_u5_matrix_of_conditions_by_name(site):
 @lib.timed
 @on_site
 def test_wifi_and_lte_commands_of_the_manual(site):
-    commands = (manual.block("uplinks.md", "twofold ping") + manual.block("uplinks.md", "max-delay=")
-                + manual.block("uplinks.md", "bond=yes")).splitlines()
+    commands = (manual.block("ping 'depot?uplinks") + manual.block("max-delay=")
+                + manual.block("bond=yes")).splitlines()
     commands.append("echo hello | twofold pub --spool outbox 'depot?uplinks=auto&metered=wwan*' telemetry")
     uri = f"twofold://{site.relay.node}@{RELAY}"
     site.world.twofold("remote", "add", "depot", uri, "-i", site.world.key("pub")).succeeds()
@@ -370,7 +370,7 @@ def test_wifi_and_lte_commands_of_the_manual(site):
             assert "wlan0" in program.out.text() and "wwan0" in program.out.text(), program.out.text()
     assert site.client("cat", "uplinks=wwan0", "telemetry").ends(OK)[0] == b"hello\n" * 8
 
-    video = site.start("a", "sh", "-c", "exec " + manual.block("uplinks.md", "--metered no").replace("twofold", '"$0"'),
+    video = site.start("a", "sh", "-c", "exec " + manual.block("--metered no").replace("twofold", '"$0"'),
                        lib.TWOFOLD, cwd=site.world.folder)
     video.err.wait_for("unmetered uplink")
     site.paths[0].set("hole 0")

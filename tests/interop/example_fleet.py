@@ -2,23 +2,18 @@
 import json
 import os
 import re
-import socket
 
 from mqtt import clients
 
 import admin
 import lib
 import machine
+from ports import free_port
 
 LOGIN = "-u", "backend", "-P", "pw"
 PASSWORDS = ("backend:$7$101$tlRen6TnnVOw8jN+$Ris4YDLUrYVSCfpkQ7caoee1bIGjXACK"  # from mosquitto_passwd
              "G9NYktnBvkjM1w/7hBD1FHTIOcufHpBmd/Jv03oGVztt1oV0JSHBxA==\n")
 MB = 1000_000
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as unused:
-        return unused.getsockname()[1]
 
 
 class Node(clients.Server):

@@ -31,7 +31,7 @@ def check_image(world: lib.World, podman: Shell, database: postgres.Server) -> N
     inside = shlex.join(["chroot", "--userspec", config["User"], str(root), "env", "-i", *config["Env"]]) + " "
     command = inside + shlex.join(config["Entrypoint"] + config["Cmd"])
     health = inside + shlex.join(image["Healthcheck"]["Test"][1:])
-    start = manual.block("install.md", "podman run")
+    start = manual.block("podman run")
     volume, config_path = re.findall(r"-v \S+?:([\w/.]+)", start)
     assert [volume] == list(config["Volumes"])
     assert set(re.findall(r"-p \d+:(\S+)", start)) == set(config["ExposedPorts"])
@@ -46,7 +46,7 @@ def check_image(world: lib.World, podman: Shell, database: postgres.Server) -> N
     for name, options in ("disk", ""), ("shared", " --store 'postgresql:///postgres?user=postgres&host=/tmp'"):
         relay = host.keep_running(command + options)
         host.run(health)
-        ticket = host.run(manual.block("install.md", "podman exec").replace("podman exec depot ", inside)).strip()
+        ticket = host.run(manual.block("podman exec").replace("podman exec depot ", inside)).strip()
         host.run(f"twofold enroll {ticket} --as {name}; twofold pub {name} cmd/car7 hello")
         assert host.run(f"twofold cat {name} cmd/car7") == "hello\n"
         assert bool(database.backends()) == bool(options)
@@ -62,7 +62,7 @@ def test_image_runs_a_depot(world: lib.World, start_database: Callable[[], postg
                    "CONTAINERS_CONF=" + world.write("containers.conf", SETTINGS.format(world.folder)))
     finish(bootstrap(world, target="base.tar"))
     podman(f"podman import {world.path('base.tar')} docker.io/library/debian:12-slim")
-    podman(f"cd {ROOT}\n" + manual.block("install.md", "podman build"))
+    podman(f"cd {ROOT}\n" + manual.block("podman build"))
     check_image(world, podman, start_database())
 
 

@@ -50,7 +50,7 @@ def check_setting_reaches_all_vehicles_without_mqtt(world, server):
 def check_agent_runs_each_waiting_command_once_although_one_cuts_the_power(world, server):
     def start_agent():
         cut = f"; message.payload == b'reset' and [os.kill(pid, 9) for pid in ({car.relay.process.pid}, os.getpid())]"
-        text = manual.block("mqtt.md", "# agent.py").replace("1883", str(car.port))
+        text = manual.block("# agent.py").replace("1883", str(car.port))
         text = f"import os, sys\nsys.path = {sys.path!r}\n" + text.replace("  # your work goes here", cut)
         return clients.run(world, sys.executable, world.write("agent.py", text))
 
@@ -88,7 +88,7 @@ def check_durable_agent_gets_the_commands_that_waited_for_a_new_card(world, serv
     car = fleet.vehicle("car1", "--replace")
     car.read("cmd", 2)
     os.chmod(world.write("obey", "#!/bin/sh\ncat; echo\n"), 0o755)
-    command = shlex.split(manual.block("mqtt.md", "./obey").replace("local", car.uri))
+    command = shlex.split(manual.block("./obey").replace("local", car.uri))
     assert world.twofold(*command[1:], "-n", "2").ends(lib.OK)[0].split() == [b"wash", b"dry"]
 
 
@@ -96,7 +96,7 @@ def check_bridge_neither_overruns_mosquitto_nor_repeats_after_a_rename(world, se
     count = 100 if lib.QUICK else 7200
     fleet, broker = Fleet(world, server), clients.Mosquitto(world)
     world.write("broker.password", "secret")
-    bridge = manual.block("mqtt.md", "broker.example").replace("/etc/twofold", world.folder)
+    bridge = manual.block("broker.example").replace("/etc/twofold", world.folder)
     car, backend = fleet.vehicle("car1"), broker.raw("backend").subscribe("fleet/#", qos=1)
     fleet.fail_over()
     fleet.edit("[node]", re.sub("mqtts:.*", f"mqtt://127.0.0.1:{broker.port}", bridge) + "[node]")

@@ -686,12 +686,12 @@ def check_cloud(world, config, max_size, refuses_retain, over_quota, **terms):
 
 def test_section_for_aws_iot_core_keeps_its_limits(world):
     """A backlog would exceed its one retained publish a second for each topic, so the mock takes none."""
-    check_cloud(world, manual.block("mqtt.md", "amazonaws.com"),
+    check_cloud(world, manual.block("mqtts://ENDPOINT"),
                 128 << 10, True, SILENCE, receive_maximum=100, subscription_ids_available=0)
 
 
 def test_section_for_event_grid_keeps_its_limits(world):
-    check_cloud(world, manual.block("mqtt.md", "azure.net"),
+    check_cloud(world, manual.block("mqtts://ENDPOINT") + "username = depot\n",
                 512 << 10, True, 0x97, subscription_ids_available=0, topic_alias_maximum=10)
 
 

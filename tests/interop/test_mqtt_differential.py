@@ -5,10 +5,11 @@ import collections
 import os
 import re
 
-from mqtt import ROOT, bridged, clients
+from mqtt import bridged, clients
 from mqtt.differential import DIFFERENCES, FAR, NEAR, Comparison
 
 import lib
+import manual
 
 STEPS = 120
 
@@ -89,8 +90,8 @@ def compare(world, make_sites, first, count):
 
 
 def test_manual_lists_every_allowed_difference(_world):
-    manual = (ROOT / "deploy" / "docs" / "mqtt.md").read_text("utf-8")
-    items = re.search(r"differences\s+from\s+Mosquitto[^\n]*\n\n(- .*?)\n\n", manual, re.DOTALL)[1]
+    text = manual.text() + manual.read("node/mqtt/README.md")
+    items = " ".join(re.findall(r"differences\s+from\s+Mosquitto 2[^\n]*\n\n(- .*?)\n\n", text, re.DOTALL))
     assert not [words for words in DIFFERENCES.values() if "- " + words not in " ".join(items.split())]
 
 

@@ -13,7 +13,7 @@ import lib
 import manual
 
 VEHICLE, DEPOT = manual.example("mqtt-vehicle"), manual.example("mqtt-depot")
-CLOUD = manual.block("mqtt.md", "broker.example")
+CLOUD = manual.block("broker.example")
 BROKER = "user root\nlistener 1883 127.0.0.1\npassword_file {}\nmax_queued_messages 0\n"
 AT_BROKER = "-u", "depot", "-P", "secret"
 AT_DEPOT = "-h", "10.0.0.1", "-u", "backend", "-P", "secret"

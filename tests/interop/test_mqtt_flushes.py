@@ -8,7 +8,7 @@ import lib
 import machine
 import manual
 
-LOW = manual.block("mqtt.md", '"up/data"]\npriority = low').replace("up/data", "mqtt")
+LOW = manual.block('"up/data"]\npriority = low').replace("up/data", "mqtt")
 
 
 def assert_flushes_are_shared(disk: machine.Controls, car: wire.Connection, topic: str) -> None:

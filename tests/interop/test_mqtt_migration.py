@@ -11,7 +11,7 @@ import lib
 import manual
 from admin import Admin
 
-COMMAND = manual.block("mqtt.md", "copy_retained.py").replace("backend:secret@", "").split()
+COMMAND = manual.block("copy_retained.py").replace("backend:secret@", "").split()
 OPEN = "allow_anonymous true\nsys_interval 1\n"
 
 

@@ -33,7 +33,7 @@ def test_bridge_passes_each_message_once_in_version_5(world):
 
 def test_refused_messages_do_not_stop_a_bridge_with_the_settings_of_the_manual(world):
     clients.run(world, "mosquitto_passwd", "-c", "-b", "passwords", "backend", "pw").succeeds()
-    config = manual.block("mqtt.md", "broker.conf").split("<<EOF\n")[1].split("EOF")[0]
+    config = manual.block("broker.conf").split("<<EOF\n")[1].split("EOF")[0]
     acl = world.write("acl", "user backend\ntopic readwrite open/#\n")
     relay = clients.Relay(world, config.replace("= passwords", "= " + world.path("passwords")) + f"acl_file = {acl}")
     here = relay.raw(username="backend", password="pw").subscribe("open/#").publish("open/ready", "1", retain=True)

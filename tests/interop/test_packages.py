@@ -15,16 +15,17 @@ URI = "twofold://$(twofold pubkey /var/lib/twofold/key)@127.0.0.1:7420"
 CAT = f"twofold cat -i alice.key {URI} news"
 
 
-def state(run, name):
-    return run(f"systemctl show twofold --value -p {name}").strip()
+def state(run, name, unit="twofold"):
+    return run(f"systemctl show {unit} --value -p {name}").strip()
 
 
 def check_manual(run):
     assert state(run, "UnitFileState") == "disabled"
-    run(manual.block("install.md", "systemctl enable"))
+    run(manual.block("enable --now twofold\n"))
     assert set(re.findall(r"\S+:\d+", run("ss -Hlntu"))) == {"127.0.0.1:7420"}
     run(f"twofold pub {URI} news stranger", lib.REFUSED)
-    assert run(manual.block("install.md", "twofold keygen")).endswith("\nhello\n")
+    assert run(manual.block("sudo twofold invite alice")).endswith("\nhello\n")
+    run("cp -p ~/.config/twofold/key alice.key")
     assert run("stat -c '%U %a' /var/lib/twofold /var/lib/twofold/key") == "twofold 700\ntwofold 600\n"
     assert run(f"./pubsub alice.key {URI} library linked") == '1 "linked"\n'
     assert "2 messages" in run("twofold backup -c /etc/twofold/relay.conf backup")
@@ -66,6 +67,17 @@ def check_quick_commits(run):
     assert state(run, "MainPID") == pid
 
 
+def check_instance(run):
+    run("""printf '[listen]\naddress = 127.0.0.1:7422\n' > /etc/twofold/second.conf
+        systemctl start twofold@second
+        systemctl reload twofold@second
+        test -e /var/lib/twofold-second/key""")
+    pid = state(run, "MainPID", "twofold@second")
+    run("dpkg -i twofold_*.deb; rm /etc/twofold/second.conf")
+    assert state(run, "MainPID", "twofold@second") not in (pid, "0")
+    run("systemctl stop twofold@second")
+
+
 def check_upgrade_and_removal(run):
     pid = state(run, "MainPID")
     run("dpkg -i twofold_*.deb")
@@ -86,7 +98,7 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
     if os.geteuid() != 0 or not all(map(shutil.which, ("dh", "lintian", "mmdebstrap"))):
         raise lib.Skip("needs root, debhelper, lintian and mmdebstrap")
     root = bootstrap(world, "--include=systemd,iproute2")
-    update, depend, build, install = manual.block("install.md", "deploy/build-packages").splitlines()
+    update, depend, build, install = manual.block("deploy/build-packages").splitlines()
     finish(start(world, "env", "-C", ROOT, *depend.split()[1:], "--simulate"))
     finish(start(world, ROOT / build, "packages"))
     packages = [path for path in glob.glob(world.path("packages/*.deb")) if "dbgsym" not in path]
@@ -113,6 +125,7 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
         check_supervision(run)
         check_sandbox(run)
         check_quick_commits(run)
+        check_instance(run)
         check_upgrade_and_removal(run)
 
 

@@ -36,7 +36,7 @@ def build() -> None:
     if os.geteuid() != 0 or os.uname().machine != "x86_64":
         raise lib.Skip("needs root on amd64")
     require("aarch64-linux-gnu-gcc", "arm-linux-gnueabihf-gcc", "qemu-aarch64", "qemu-arm", "mmdebstrap", "nft")
-    subprocess.run(manual.block("install.md", "deploy/build-release"), shell=True, cwd=ROOT, check=True)
+    subprocess.run(manual.block("deploy/build-release"), shell=True, cwd=ROOT, check=True)
 
 
 def released(pattern: str) -> Path:
@@ -68,8 +68,8 @@ def provide(host: Machine, name: str, command: list[str]) -> Machine:
 def check_readme_in_python(host: Machine, twofold: list[str], python: list[str]) -> None:
     provide(host, "twofold", twofold)
     provide(host, "python3", python)
-    running = follow("README.md", host, stop="When to choose it")
-    example = manual.block("README.md", "import twofold") + "import twofold.aio\n"
+    running = follow(["Send a message"], host)
+    example = manual.block("# hello.py") + "import twofold.aio\n"
     for program in OWN_LIBRARIES + example, example + OWN_LIBRARIES:
         assert host.run("python3 -c " + shlex.quote(program)) == "hello\n"
     running[0].kill()
@@ -96,7 +96,7 @@ def test_tarball_for_node_needs_no_installed_library(world: lib.World) -> None:
     host.env["npm_config_offline"] = "true"
     Path(host.home, "build").symlink_to(DIST.parent)
     host.keep_running("twofold relay --data relay-data --accept local --print-uri")
-    host.run(manual.block("install.md", "npm install"))
+    host.run(manual.block("npm install ./build"))
     assert host.run("node node_modules/twofold/examples/publish.mjs local o1 tea") == "stored o1 as message 1\n"
 
 
@@ -111,10 +111,10 @@ def test_programs_and_libraries_for_arm_allow_large_pages(world: lib.World) -> N
 def test_c_program_builds_with_the_archive_alone(world: lib.World) -> None:
     for architecture, triplet in TRIPLETS.items():
         folder = unpack(world, architecture)
-        (folder / "app.c").write_text(manual.block("programs.md", "/* app.c */"))
+        (folder / "app.c").write_text(manual.block("/* app.c */"))
         host = provide(Machine(world, architecture), "twofold", static_program(world, "amd64"))
-        host.run(f"cd {folder}\n" + manual.block("install.md", "gcc app.c").replace(TRIPLETS["arm64"], triplet))
-        follow("README.md", host, stop="When to choose it")
+        host.run(f"cd {folder}\n" + manual.block("gcc app.c").replace(TRIPLETS["arm64"], triplet))
+        follow(["Send a message"], host)
         command = ["env", f"QEMU_LD_PREFIX=/usr/{triplet}", *EMULATORS[architecture], str(folder / "app"), "local"]
         assert host.run(shlex.join(command)) == "hello\n"
 
@@ -128,8 +128,8 @@ def test_static_program_runs_the_readme_in_an_empty_root(world: lib.World) -> No
     os.mkdir(world.path("empty"))
     shutil.copy(unpack(world, "amd64") / "twofold", world.path("empty"))
     host = provide(Machine(world, "server"), "twofold", ["chroot", world.path("empty"), "/twofold"])
-    follow("README.md", host, stop="When to choose it")
-    follow("README.md", host, start="How it works", skip=("drop.py",))
+    follow(["Send a message"], host)
+    follow(["How it works"], host, skip=("drop.py",))
     os.mkdir(world.path("empty/etc"))
     world.write("empty/etc/hosts", "127.0.0.1 depot\n")  # a name lookup must not need the C library's modules
     assert host.run('twofold cat "twofold://$(twofold pubkey ~/twofold-demo/relay/key)@depot" news') == "hello\n"
@@ -140,9 +140,9 @@ def test_static_program_runs_as_a_service(world: lib.World) -> None:
     finish(bootstrap(world, "--include=systemd"))
     shutil.copy(archive, world.path("root/root"))
     with booted(world) as run:
-        run(manual.block("install.md", "tar -xzf").replace("arm64", "amd64") + manual.block("install.md", "useradd"))
-        run(manual.block("install.md", "systemctl enable"))
-        assert run(manual.block("install.md", "twofold keygen")).endswith("\nhello\n")
+        run(manual.block("tar -xzf").replace("arm64", "amd64") + manual.block("useradd"))
+        run(manual.block("enable --now twofold\n"))
+        assert run(manual.block("sudo twofold invite alice")).endswith("\nhello\n")
 
 
 def add_vehicle(world: lib.World, depot: Machine, name: str, number: int, architecture: str) -> Machine:
@@ -167,19 +167,19 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
     depot.run("ip link add lan up type bridge; ip address add 192.0.2.1/24 dev lan")
     vehicles = {"car7": add_vehicle(world, depot, "car7", 7, first),
                 "car8": add_vehicle(world, depot, "car8", 8, second)}
-    (depot_relay,) = follow("fleet.md", depot, stop="Start a vehicle")
-    ticket, relays = depot.run(manual.block("fleet.md", "--uses 100")).strip(), []
+    (depot_relay,) = follow(["Start the depot"], depot)
+    ticket, relays = depot.run(manual.block("--uses 100")).strip(), []
 
     def enroll(name: str) -> None:
         vehicles[name].save("vehicle.conf", vehicles[name].run("twofold example vehicle").replace("TICKET", ticket))
-        relays.append(vehicles[name].keep_running(manual.block("fleet.md", "relay -c vehicle.conf")))
+        relays.append(vehicles[name].keep_running(manual.block("relay -c vehicle.conf")))
         # The emulator translates the code of the first handshake, and meanwhile the relay answers nobody.
         relays[-1].err.wait_for("route=datagram verdict=up")
-        vehicles[name].run(manual.block("fleet.md", "pub local up/gps"))
+        vehicles[name].run(manual.block("pub local up/gps"))
 
     enroll("car7")
-    follow("fleet.md", depot, vehicles["car7"], start="Read data and send commands", stop="Replace or remove a vehicle",
-           skip=("rsync --partial", "large_file.py"))
+    follow(["Read data and send commands", "Send settings and files", "Log in to a vehicle", "Call a vehicle",
+            "Watch the fleet"], depot, vehicles["car7"], skip=("rsync --partial", "large_file.py"))
     enroll("car8")
     readers = [depot.start(f"exec twofold sub depot cars/{name}/count --from first --wait-for-channel")
                for name in vehicles]
@@ -212,7 +212,7 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
     wait_for(sent)
     for name, reader in zip(vehicles, readers):
         lib.same_lines(bytes(reader.out.data), [b"%d" % number for number in range(1, sent + 1)], name)
-    follow("fleet.md", depot, vehicles["car7"], start="Replace or remove a vehicle")
+    follow(["Replace or remove a vehicle", "Recover from a bad configuration"], depot, vehicles["car7"])
 
 
 def test_fleet_tutorial_on_arm64_survives_cuts_and_kills(world: lib.World) -> None:
@@ -228,12 +228,12 @@ def test_armhf_works_after_2038(world: lib.World) -> None:
     now = datetime.datetime.now(datetime.timezone.utc)
     machine.control(world).stepped_s = int((datetime.datetime(2045, 6, 1, tzinfo=now.tzinfo) - now).total_seconds())
     host = provide(Machine(world, "server"), "twofold", program)  # qemu reads the stepped clock for the program
-    (relay,) = follow("README.md", host, stop="When to choose it")
-    follow("README.md", host, start="How it works", skip=("drop.py",))
+    (relay,) = follow(["Send a message"], host)
+    follow(["How it works"], host, skip=("drop.py",))
     assert "time=2045-0" in relay.err.text()
     relay.kill()
     host.run("find . -exec touch -h -d 2045-06-01 {} +")
-    host.keep_running(manual.block("README.md", "--accept local"))
+    host.keep_running(manual.block("--accept local"))
     host.run("twofold pub local news --expires 1h later")
     assert host.run("twofold sub local news --from 2040-01-01 -n 2") == "hello\nlater\n"
     times = [json.loads(line)["timestamp"] for line in host.run("twofold cat local news --json").splitlines()]
@@ -248,7 +248,7 @@ def test_wheel_runs_the_readme_in_a_root_that_has_only_python(world: lib.World) 
     build()
     finish(bootstrap(world, "--include=python3-venv"))
     shutil.copytree(DIST, world.path("root/root/build/dist"))
-    shell_in_root(world)(manual.block("install.md", "--find-links"))
+    shell_in_root(world)(manual.block("--find-links"))
     assert os.path.exists(world.path("root/root/venv/share/man/man1/twofold.1"))
     assert os.path.exists(world.path("root/root/venv/share/man/man5/twofold.conf.5"))
     twofold, python = (["chroot", world.path("root"), "/root/venv/bin/" + name] for name in ("twofold", "python"))
@@ -258,7 +258,7 @@ def test_wheel_runs_the_readme_in_a_root_that_has_only_python(world: lib.World) 
 def test_wheel_alone_runs_a_lab_for_an_ordinary_user(world: lib.World) -> None:
     wheel = released("*_x86_64.whl")
     os.chown(world.folder, 65534, 65534)
-    world.write("test_lost_ack.py", manual.block("lab.md", "# test_lost_ack.py"))
+    world.write("test_lost_ack.py", manual.block("# test_lost_ack.py"))
     user = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "-i", "PATH=/usr/bin:/bin"]
     finish(start(world, *user, "python3", "-m", "venv", "--system-site-packages", "venv"))  # for Debian's pytest
     finish(start(world, *user, "venv/bin/pip", "install", "--no-index", shutil.copy(wheel, world.folder)))
@@ -305,7 +305,7 @@ def test_pip_names_the_missing_packages_and_then_builds_the_library(world: lib.W
     # A new history, because pip's partial clone of a shallow repository makes git recurse.
     run("python3 -m venv venv; cd source; git init; git add .\n"
         "git -c user.name=a -c user.email=a@example.org commit -m a")
-    install = manual.block("install.md", "git+REPOSITORY").replace("REPOSITORY", "file:///root/source")
+    install = manual.block("git+REPOSITORY").replace("REPOSITORY", "file:///root/source")
     advice = re.findall(r"apt-get install .*", run("exec 2>&1\n" + install, 1))[0]
     assert "jansson" not in advice
     run(f"{advice} -y --no-install-recommends\n{install}rm -r source")

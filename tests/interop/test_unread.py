@@ -1,6 +1,8 @@
 """keep_unread with each kind of reader, and how the relay reports and releases the readers that are behind."""
 import os
 import shlex
+import signal
+import subprocess
 
 from mqtt import bridged, clients, wire
 
@@ -233,6 +235,137 @@ def test_pattern_holds_no_channel_that_its_key_may_not_read(world):
     relay.fill("cars/open")
     assert relay.wait_readers(COUNT)[0]["channel"] == "cars/open"
     relay.wait_first(COUNT - 4, "cars/secret")
+
+
+def test_two_keys_with_one_name_both_hold_a_new_channel(world):
+    relay = Relay(world)
+    for fleet, has_common_channel in ("cars", True), ("vans", False):
+        for key in "sub", "other":
+            relay.subscribe_once(fleet + "/*", "billing", key=key)
+        if not has_common_channel:
+            relay.channel("delete", fleet + "/first")
+        relay.fill(fleet + "/new")
+        assert relay.read(fleet + "/*", "billing", COUNT) == BODIES
+        relay.apply_retention()
+        row, = relay.wait_readers(COUNT)
+        assert row["release"].endswith("'billing'") == has_common_channel, row
+        assert row["reader"].endswith('named "billing"') == has_common_channel, row
+        assert relay.read(fleet + "/*", "billing", COUNT, key="other") == BODIES
+
+
+def test_frozen_namesake_without_a_channel_holds_a_new_one(world):
+    relay = Relay(world)
+    for key in "sub", "other":
+        relay.subscribe_once("cars/*", "billing", key=key)
+    frozen = world.sub(relay.uri, "cars/*", "--durable", "billing", key="other")
+    relay.fill("cars/first")
+    frozen.out.wait_lines(COUNT)
+    frozen.signal(signal.SIGSTOP)
+    relay.channel("delete", "cars/first")
+    relay.fill("cars/new")
+    assert relay.read("cars/*", "billing", COUNT) == BODIES
+    relay.apply_retention()
+    frozen.kill()
+    assert relay.read("cars/*", "billing", COUNT, key="other") == BODIES
+
+
+def test_pattern_holds_a_new_channel_while_its_right_is_withdrawn(world):
+    right = '[channel "cars/*"]\nread = any\n'
+    relay = Relay(world, more=f'{mirrors.peer(world, "pub")}{right}write = pub\n{LIMITS}{KEEP}')
+    relay.text = relay.text.replace("max_count = 1\n", "max_count = 1\nread = any\nwrite = any\n")
+    relay.subscribe_once("cars/*", "ledger")
+    relay.reload(relay.text.replace(right, right.replace("any", "pub")))
+    relay.fill("cars/new")
+    relay.apply_retention()
+    relay.wait_readers(COUNT)
+    relay.reload(relay.text)
+    assert relay.read("cars/*", "ledger", COUNT) == BODIES
+
+
+def check_release_of_a_former_pattern(relay):
+    for fleet, present, is_running in ("a", "*/gps", False), ("b", "*/gps", True), ("c", "1/gps", False):
+        gps, debug, present = f"{fleet}/1/gps", f"{fleet}/1/debug", f"{fleet}/{present}"
+        for channel in gps, debug:
+            relay.put("t", "old", channel=channel)
+        relay.read(fleet + "/*", "billing", 2, "--from", "first")
+        relay.put("t", "read", channel=gps)
+        sub = relay.world.sub(relay.uri, present, "--durable", "billing", *(() if is_running else ("-n", "1")))
+        sub.out.wait_for("read")
+        relay.fill(debug)
+        former, = relay.wait_readers(COUNT)
+        assert former["state"] == ("moved" if "*" in present else "away"), former
+        said = relay.release(former).succeeds().decode()
+        assert f"freed nothing in {debug}" in said or relay.first(debug) > 2, said
+        relay.wait_readers()
+        sub.process.terminate()
+        sub.wait()
+        relay.fill(gps)
+        row, = relay.wait_readers(COUNT)
+        assert f"'{present}'" in row["release"] and row["state"] != "moved", row
+        assert relay.read(present, "billing", COUNT) == BODIES
+
+
+def test_printed_command_spares_what_a_reader_still_reads(world):
+    check_release_of_a_former_pattern(Relay(world, KEEP))
+
+
+@postgres.with_servers
+def test_printed_command_on_postgres_spares_what_a_reader_still_reads(world, start):
+    check_release_of_a_former_pattern(Relay(world, KEEP, "--store", start().url, more="[store]\nmax_size = 1GiB"))
+
+
+def test_printed_command_spares_a_reader_that_has_returned(world):
+    relay = Relay(world)
+    relay.subscribe_once("cars/*", "billing")
+    relay.fill("cars/first")
+    row, = relay.wait_readers(COUNT)
+    program = python_package.start(world, "-c", HOLDER, relay.uri, world.key("sub"), stdin=subprocess.PIPE)
+    program.out.wait_for("0")
+    status = relay.admin.command("status").succeeds().decode()
+    assert "; it is connected" in status and "forget-cursor" not in status, status
+    assert "the reader is connected" in relay.release(row).ends(lib.REFUSED)[1]
+    relay.wait_readers(COUNT)
+
+
+HOLDER = """
+import sys, twofold
+with twofold.connect(sys.argv[1], identity=sys.argv[2]) as relay:
+    cars = relay.subscribe("cars/*", durable="billing")
+    print(next(cars).text, flush=True)
+    sys.stdin.read()
+"""
+
+SKIPPER = """
+import sys, twofold
+with twofold.connect(sys.argv[1], identity=sys.argv[2]) as relay:
+    messages = relay.subscribe("c", durable="ledger", echo=False)
+    for line in sys.stdin:
+        print(relay.publish("c", line), flush=True)
+"""
+
+
+def test_expired_and_own_messages_move_the_cursor(world):
+    clock, relay = machine.control(world), Relay(world, KEEP)
+    relay.subscribe_once("c", "ledger")
+    relay.put("t", *BODIES, channel="c", options=("--expires", "10m"))
+    clock.passed_s += machine.HOUR
+    program = python_package.start(world, "-c", SKIPPER, relay.uri, world.key("sub"), stdin=subprocess.PIPE)
+    for own in 0, 10:
+        postgres.write(program, *[b"own"] * own)
+        lib.until(lambda: machine.info(world, relay, "c")["cursors"][0]["next"] == COUNT + 2 + own)
+
+
+def test_reader_behind_many_others_has_its_age(world):
+    clock, relay = machine.control(world), Relay(world, "max_age = 40d\n")
+    relay.subscribe_once("c", "billing")
+    relay.put("t", "old", channel="c")
+    clock.passed_s += 30 * machine.DAY
+    relay.put("t", "new", channel="c")
+    for number in range(70):
+        relay.session(f"device{number}").subscribe("t", qos=1).disconnect()
+    relay.fill()
+    relay.wait_readers(*[COUNT] * 70, 2)
+    relay.admin.wait_metric("unread_limit_ratio", 0.75)
 
 
 def test_forgotten_readers_are_named_and_released_without_their_logins(world):
@@ -514,6 +647,7 @@ def test_readers_that_lose_their_right_with_keep_unread_get_or_count_each_messag
     relay.start()
     ledger = relay.session()
     relay.relay.err.wait_for("event=mqtt_right_withdrawn")
+    assert b"it lacks the read right" in relay.admin.command("status").succeeds()
     relay.reload(relay.text)
     for body in BODIES[:1] + BODIES[40:]:
         ledger.receive("t", body)

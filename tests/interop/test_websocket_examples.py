@@ -16,7 +16,7 @@ import machine
 import manual
 
 CHAT = ROOT / "deploy" / "examples" / "chat"
-PAGE = manual.block("websocket.md", "<!doctype html>")
+PAGE = manual.block("<!doctype html>")
 
 
 def test_chat_page_survives_a_killed_relay(world):
@@ -138,12 +138,12 @@ def mqtt_example(world, port=1883):
     """Writes the manual's program to a folder that has npm's mqtt."""
     os.mkdir(world.path("mqtt"))
     os.symlink(mqtt.node_modules(), world.path("mqtt/node_modules"))
-    return world.write("mqtt/alarm.mjs", manual.block("programs.md", 'from "mqtt"').replace("1883", str(port)))
+    return world.write("mqtt/alarm.mjs", manual.block('from "mqtt"').replace("1883", str(port)))
 
 
 def test_node_example_stores_and_receives_its_message_by_mqtt(world):
     broker = mqtt.Relay(world)
-    _, output = manual.program("programs.md", 'from "mqtt"')
+    _, output = manual.program('from "mqtt"')
     assert run(world, "node", mqtt_example(world, broker.port)).succeeds().decode() == output
     assert world.sub(broker.relay.uri, "mqtt", "--from", "first", "-n", "1").succeeds() == b"open\n"
 

@@ -33,7 +33,7 @@ SECTIONS = {
 @functools.cache
 def installed_program():
     jobs = os.environ.get("TF_JOBS", "2")
-    for arguments in (["-S", ROOT, "-B", BUILD, "-DTF_MQTT=OFF", "-DCMAKE_BUILD_TYPE=Quick", "-DTF_WERROR=ON"],
+    for arguments in (["-S", ROOT, "-B", BUILD, "-DTF_MQTT=OFF", "-DTF_QUICK=ON", "-DTF_LTO=OFF", "-DTF_WERROR=ON"],
                       ["--build", BUILD, "-j", jobs], ["--install", BUILD, "--prefix", BUILD / "installed"]):
         done = subprocess.run(["cmake", *arguments], capture_output=True, text=True, env={**os.environ, "CC": "gcc"})
         assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-4000:]
@@ -64,7 +64,8 @@ def check_session_and_value(relay):
 
 def test_readme_example_runs(world):
     with without_mqtt():
-        test_manual.follow("README.md", test_manual.Machine(world, "server"), skip=(".py",))
+        test_manual.follow(["Send a message", "Try a group on one machine", "How it works"],
+                           test_manual.Machine(world, "server"), skip=(".py",))
 
 
 def test_lab_runs_and_says_why_it_has_no_mqtt(world):

@@ -1,4 +1,4 @@
-"""Remembers the jobs that have passed, under the hash of the source tree."""
+"""Remembers the jobs that have passed, under a hash of the clone and its source files."""
 import dataclasses
 import hashlib
 import json
@@ -30,7 +30,8 @@ class Records:
     def __init__(self, root: Path, out: Path) -> None:
         self.files = list_files(root, out)
         self.times = self.read_times()
-        digest = hashlib.sha256(repr([os.environ.get(name) for name in SETTINGS]).encode())
+        clone = root, os.stat(__file__).st_ctime_ns  # the time differs in a copy, and in a new clone at the same path
+        digest = hashlib.sha256(repr([clone, *map(os.environ.get, SETTINGS)]).encode())
         for file in self.files:
             digest.update(os.fsencode(file.relative_to(root)) + b"\0%o\0" % file.stat().st_mode)
             digest.update(hashlib.sha256(file.read_bytes()).digest())

@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -34,6 +35,9 @@ static struct {
     _Atomic int64_t thread_error;    /* unless 0: the result of pthread_create */
     _Atomic int64_t moves_timers;    /* passed_s also applies to the timers of libevent */
     _Atomic int64_t fails_syncs;     /* fdatasync reports EIO */
+    _Atomic int64_t is_synchronized; /* as systemd-timesyncd reports it */
+    _Atomic int64_t has_rtc;         /* a hardware clock agrees with the wall clock */
+    _Atomic int64_t boot;            /* unless 0: the boot id */
 } unset, *control = &unset;
 
 /* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
@@ -151,6 +155,41 @@ static int refused_thread(pthread_t *out, const pthread_attr_t *attributes, void
     return control->thread_error != 0 ? (int)control->thread_error : create(out, attributes, run, argument);
 }
 
+static int imitated_access(const char *path, int mode)
+{
+    if (strcmp(path, "/run/systemd/timesync/synchronized") == 0) {
+        errno = ENOENT;
+        return control->is_synchronized != 0 ? 0 : -1;
+    }
+    return faccessat(AT_FDCWD, path, mode, 0);
+}
+
+#ifdef __GLIBC__
+static FILE *file_with(int64_t number)
+{
+    FILE *file = fmemopen(NULL, 32, "w+");
+    if (file == NULL || fprintf(file, "%lld\n", (long long)number) < 0 || fseek(file, 0, SEEK_SET) != 0) {
+        abort();
+    }
+    return file;
+}
+
+static FILE *imitated_open(const char *path, const char *mode)
+{
+    if (strcmp(path, "/sys/class/rtc/rtc0/since_epoch") == 0) {
+        struct timespec now = {0};
+        (void)moved_clock(CLOCK_REALTIME, &now);
+        return file_with(control->has_rtc != 0 ? now.tv_sec : 0);
+    }
+    if (control->boot != 0 && strcmp(path, "/proc/sys/kernel/random/boot_id") == 0) {
+        return file_with(control->boot);
+    }
+    __typeof__(fopen) *real = __extension__(__typeof__(real)) dlsym(RTLD_NEXT, "fopen64");
+    return real(path, mode);
+}
+#endif
+
+__attribute__((alias("imitated_access"), visibility("default"))) __typeof__(access) access;
 __attribute__((alias("refused_option"), visibility("default"))) __typeof__(setsockopt) setsockopt;
 __attribute__((alias("refused_thread"), visibility("default"))) __typeof__(pthread_create) pthread_create;
 __attribute__((alias("counted_sync"), visibility("default"))) __typeof__(fsync) fsync;
@@ -158,6 +197,7 @@ __attribute__((alias("held_sync"), visibility("default"))) __typeof__(fdatasync)
 __attribute__((alias("moved_clock"), visibility("default"))) __typeof__(clock_gettime) clock_gettime;
 #ifdef __GLIBC__
 __attribute__((alias("held_read"), visibility("default"))) __typeof__(pread64) pread64;
+__attribute__((alias("imitated_open"), visibility("default"))) __typeof__(fopen64) fopen64;
 #else
 __attribute__((alias("held_read"), visibility("default"))) __typeof__(pread) pread;
 #endif

@@ -437,6 +437,29 @@ START_TEST(dedup_counts_say_who_decided)
 }
 END_TEST
 
+START_TEST(dedup_filter_recognizes_second_copies_until_it_forgets_them)
+{
+    enum { FILL = 50 };
+    tf_dedup_stream_config config = {.segments = 1024};
+    tf_dedup_stream *stream = NULL;
+    const tf_bloom_config roomy = {.bytes = 65536, .fill = FILL};
+    ck_assert_int_eq(tf_dedup_new(&config.dedup, &roomy, tf_test_mem()), TF_OK);
+    ck_assert_int_eq(tf_dedup_stream_new(&stream, &config, tf_test_mem()), TF_OK);
+    for (uint64_t seq = 0; seq < 3 * FILL; seq++) {
+        ck_assert_int_eq(tf_dedup_stream_test(stream, seq, 0), TF_WINDOW_NEW);
+        ck_assert_int_eq(tf_dedup_stream_accept(stream, seq, 0), TF_OK);
+        ck_assert_int_eq(tf_dedup_stream_test(stream, seq, 0), TF_WINDOW_REPEAT);
+    }
+    expect_counts(config.dedup, 3 * FILL, 3 * FILL, 0, 0);
+    for (uint64_t seq = 0; seq < FILL; seq++) { /* two rotations have cleared their bits */
+        ck_assert_int_eq(tf_dedup_stream_test(stream, seq, 0), TF_WINDOW_REPEAT);
+    }
+    expect_counts(config.dedup, 3 * FILL, 3 * FILL, 0, FILL);
+    tf_dedup_stream_free(stream);
+    tf_dedup_free(config.dedup);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -447,6 +470,7 @@ int main(void)
         dedup_without_memory_changes_nothing,
         dedup_wrong_sizes_are_refused,
         dedup_counts_say_who_decided,
+        dedup_filter_recognizes_second_copies_until_it_forgets_them,
         dedup_streams_share_the_filter_and_not_its_answers,
         NULL,
     };

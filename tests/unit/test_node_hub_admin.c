@@ -132,7 +132,7 @@ END_TEST
 START_TEST(admin_info_tells_what_is_kept)
 {
     setup s;
-    tf_retention keeps[] = {{tf_slice_str("x*"), 1, 2, 3, 4, 0, false}, {tf_slice_str("r??m"), 60000, 0, 1000, 3600000, 0, false}};
+    tf_retention keeps[] = {{tf_slice_str("x*"), 1, 2, 3, 4, 0, false, false}, {tf_slice_str("r??m"), 60000, 0, 1000, 3600000, 0, false, false}};
     begin_with(&s, &(tf_hub_config){.retention = keeps, .retention_count = 2});
     raw_send_range(s.raw, 1, 5);
     (void)raw_trim(s.raw, 3);

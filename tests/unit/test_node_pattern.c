@@ -71,6 +71,41 @@ START_TEST(pattern_agrees_with_its_definition)
 }
 END_TEST
 
+/* Tries all names of "a" and "b" that are no longer than both patterns together. */
+static bool share_a_name(tf_slice a, tf_slice b)
+{
+    uint8_t name[TF_CHANNEL_NAME_MAX];
+    for (size_t len = 0; len <= a.len + b.len; len++) {
+        for (unsigned bits = 0; bits < 1u << len; bits++) {
+            for (size_t i = 0; i < len; i++) {
+                name[i] = (uint8_t) "ab"[bits >> i & 1u];
+            }
+            if (tf_pattern_matches(a, tf_slice_of(name, len)) && tf_pattern_matches(b, tf_slice_of(name, len))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+START_TEST(patterns_overlap_if_some_name_matches_both)
+{
+    tf_test_random random;
+    tf_test_random_init(&random, 12);
+    for (int round = 0; round < 3000; round++) {
+        char texts[2][6] = {"", ""};
+        for (size_t k = 0; k < 2; k++) {
+            for (size_t i = 1 + (size_t)tf_test_random_below(&random, sizeof(texts[k]) - 1); i-- > 0;) {
+                texts[k][i] = "ab*?"[tf_test_random_below(&random, 4)];
+            }
+        }
+        const tf_slice a = tf_slice_str(texts[0]);
+        const tf_slice b = tf_slice_str(texts[1]);
+        ck_assert_msg(tf_patterns_overlap(a, b) == share_a_name(a, b), "%s and %s", texts[0], texts[1]);
+    }
+}
+END_TEST
+
 START_TEST(pattern_outside_the_alphabet_or_length_is_invalid)
 {
     static const char *const good[] = {"a", "*", "?", "a-b_c.d:e~f/G0*?"};
@@ -91,6 +126,7 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {pattern_matches_as_the_table_says, pattern_agrees_with_its_definition,
+                                  patterns_overlap_if_some_name_matches_both,
                                   pattern_outside_the_alphabet_or_length_is_invalid, NULL};
     return tf_test_run("node/pattern", tests);
 }

@@ -36,6 +36,19 @@ static void check_share(const tf_room_facts *facts, const tf_room_share *share, 
     }
 }
 
+START_TEST(overrun_is_deleted_at_once_and_is_no_room)
+{
+    for (uint64_t overrun = 6 * MIB; overrun <= 60 * MIB; overrun *= 10) {
+        const tf_room_facts facts = {.size = 24 * MIB, .overrun = overrun, .segment_size = MIB / 4};
+        tf_room_share share = {.size = facts.size + overrun, .unclaimed = 12 * MIB + overrun};
+        const tf_room_plan plan = tf_room_make_plan(&facts, &share, 1);
+        ck_assert_uint_gt(plan.taken, overrun + plan.headroom);
+        ck_assert_uint_le(plan.room, 12 * MIB);
+        ck_assert((plan.room == 0) == (overrun > facts.size));
+    }
+}
+END_TEST
+
 START_TEST(plan_takes_only_unclaimed_bytes_and_from_the_largest_channels)
 {
     tf_test_random random;
@@ -165,6 +178,7 @@ int main(void)
                                   plan_lets_a_channel_use_most_of_a_segment_on_a_full_disk,
                                   plan_blames_many_equal_channels_but_no_quiet_one,
                                   plan_lets_ring_buffers_reach_their_limits_if_all_fit,
+                                  overrun_is_deleted_at_once_and_is_no_room,
                                   NULL};
     return tf_test_run("node/room/plan", tests);
 }

@@ -73,9 +73,26 @@ START_TEST(too_many_separate_messages_are_an_error_until_a_confirmation)
 }
 END_TEST
 
+START_TEST(message_far_behind_is_reported_once_after_a_minute)
+{
+    tf_unfinished set = {.runs = NULL};
+    tf_unfinished_add(&set, tf_test_mem(), 1);
+    for (uint64_t seq = 2; seq <= 101; seq++) {
+        ck_assert_uint_eq(tf_unfinished_overdue(&set, 0, true), 0);
+        tf_unfinished_add(&set, tf_test_mem(), seq);
+        ck_assert_int_eq(tf_unfinished_finish(&set, tf_test_mem(), seq), TF_OK);
+    }
+    ck_assert_uint_eq(tf_unfinished_overdue(&set, 100 * TF_SECOND, false), 0);
+    ck_assert_uint_eq(tf_unfinished_overdue(&set, 159 * TF_SECOND, false), 0);
+    ck_assert_uint_eq(tf_unfinished_overdue(&set, 160 * TF_SECOND, false), 1);
+    ck_assert_uint_eq(tf_unfinished_overdue(&set, 161 * TF_SECOND, true), 0);
+    tf_unfinished_clear(&set, tf_test_mem());
+}
+END_TEST
+
 int main(void)
 {
-    const TTest *const tests[] = {position_matches_a_plain_list,
+    const TTest *const tests[] = {position_matches_a_plain_list, message_far_behind_is_reported_once_after_a_minute,
                                   too_many_separate_messages_are_an_error_until_a_confirmation, NULL};
     return tf_test_run("node/unfinished", tests);
 }

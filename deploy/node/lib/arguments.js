@@ -8,7 +8,7 @@ const TIMEOUT_MAX = 2 ** 31 - 1; // of a C int and of setTimeout; a longer timeo
 const DURATIONS = new Set(["ttl", "keepalive", "connect_timeout", "retry_limit", "session_timeout", "rehandshake"]);
 const FLAGS = new Set([
   "create", "create_key", "echo", "exclusive", "join", "metered", "receipt", "relay", "spool_move", "stop_when_refused",
-  "wait", "wait_for_channel",
+  "wait", "wait_for_channel", "wait_for_room",
 ]);
 const TEXTS = new Set(["durable", "id", "identity", "name", "remote", "share", "spool", "store"]);
 const OFF_IF_FALSE = new Set(["durable", "expires", "id", "meta", "share", "spool", "store", "ttl"]);
@@ -83,6 +83,8 @@ function optionText(key, name, value) {
  */
 function option(key, value) {
   if (value === false && OFF_IF_FALSE.has(key)) return "";
+  if (key === "meta" && value === null) return "";
+  if (key === "ttl" && value === Infinity) return "";
   if (key === "meta") return `meta_hex\0${Buffer.from(bytes(key, value)).toString("hex")}\0`;
   if (key === "expires") {
     if (!isDate(value)) throw usage("expires must be a Date; ttl takes milliseconds from now");

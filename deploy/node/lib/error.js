@@ -47,4 +47,14 @@ function abortError(signal, sent = false) {
   return Object.assign(error, { name: "AbortError", cause: signal.reason });
 }
 
-module.exports = { TwofoldError, abortError, isRejection, libraryError };
+/**
+ * For a promise's `catch`. An event has made the error, so its stack lacks the functions that await the promise.
+ * @param {unknown} error
+ * @returns {never}
+ */
+function rethrow(error) {
+  if (error instanceof TwofoldError && error.code !== "usage") Error.captureStackTrace(error, rethrow);
+  throw error;
+}
+
+module.exports = { TwofoldError, abortError, isRejection, libraryError, rethrow };

@@ -1,6 +1,8 @@
 "use strict";
 const check = require("./arguments.js");
+const { makeClosable } = require("./closable.js");
 const { CLOSE_TIMEOUT, Client } = require("./client.js");
+const { rethrow } = require("./error.js");
 const { addon, event, Field, Verb } = require("./native.js");
 const { call, readAnswer } = require("./references.js");
 const { Server, exportObject } = require("./serving.js");
@@ -53,7 +55,8 @@ class Relay {
 
   /** @type {Api["subscribe"]} */
   subscribe(name, options = {}) {
-    return new Promise((resolve, reject) => new Subscription(this.#client, name, options, resolve, reject));
+    return new Promise((resolve, reject) => new Subscription(this.#client, name, options, resolve, reject))
+      .catch(rethrow);
   }
 
   /** @type {Api["call"]} */
@@ -69,7 +72,8 @@ class Relay {
 
   /** @type {Api["serve"]} */
   serve(name, handler, options = {}) {
-    return new Promise((resolve, reject) => new Server(this.#client, name, handler, options, resolve, reject));
+    return new Promise((resolve, reject) => new Server(this.#client, name, handler, options, resolve, reject))
+      .catch(rethrow);
   }
 
   /** @type {Api["export"]} */
@@ -89,7 +93,9 @@ class Relay {
 async function connect(uri = process.env.TWOFOLD_URI ?? "", options = {}) {
   const words = check.word("the URI", uri) + "\0" + check.options(options, ["onState", "onRefusal"]);
   const client = new Client(options);
-  return new Relay(client, await client.open(words));
+  return /** @type {Relay & import("..").Closable} */ (new Relay(client, await client.open(words)));
 }
+
+makeClosable(Relay);
 
 module.exports = { connect };

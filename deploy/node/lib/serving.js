@@ -2,6 +2,7 @@
 "use strict";
 const { inspect } = require("node:util");
 const check = require("./arguments.js");
+const { makeClosable } = require("./closable.js");
 const { isRejection } = require("./error.js");
 const { event, Field, Type, Verb } = require("./native.js");
 const { Reference, numbersOf, readData } = require("./references.js");
@@ -11,6 +12,17 @@ const { Reference, numbersOf, readData } = require("./references.js");
  * @typedef {import("./client.js").Client} Client
  * @typedef {import("..").Handler} Handler
  */
+
+let hasWarnedOfProperties = false;
+
+/** @param {object} result of a handler, with a body */
+function warnOfIgnoredProperties(result) {
+  const ignored = Object.keys(result).filter((key) => key !== "body" && key !== "references");
+  if (ignored.length === 0 || hasWarnedOfProperties) return;
+  hasWarnedOfProperties = true;
+  const advice = "use JSON.stringify to answer with a whole object";
+  process.emitWarning(`a handler's answer is sent without ${JSON.stringify(ignored)}; ${advice}`, "TwofoldWarning");
+}
 
 /**
  * @param {Client} client
@@ -22,6 +34,7 @@ function answerOf(client, result) {
     return { verb: Verb.answerObject, words: "", number: Reference.numberOf(client, result) };
   }
   const data = check.bytes("a handler's answer", result?.body ?? result ?? "");
+  if (result?.body !== undefined) warnOfIgnoredProperties(result);
   return { verb: Verb.answer, words: "", data, references: numbersOf(client, result?.references) };
 }
 
@@ -165,5 +178,7 @@ function exportObject(client, handler, options) {
   });
   return new ExportedObject(client, request);
 }
+
+makeClosable(Server);
 
 module.exports = { Server, exportObject };

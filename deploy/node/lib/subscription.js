@@ -1,5 +1,7 @@
 "use strict";
+const { setImmediate } = require("node:timers/promises");
 const check = require("./arguments.js");
+const { makeClosable } = require("./closable.js");
 const { abortError, libraryError } = require("./error.js");
 const { event, Field, Type, Verb } = require("./native.js");
 
@@ -10,6 +12,8 @@ const { event, Field, Type, Verb } = require("./native.js");
  */
 
 const NO_META = Buffer.alloc(0); // shared, since even an empty Buffer is slow to make
+const TIME_SLICE = 5; // ms, after which a backlog lets timers, signals and I/O run
+const DATE_MAX = 8.64e15; // ms; a later Date is invalid
 
 class Message {
   #client;
@@ -18,6 +22,7 @@ class Message {
   /** @param {Client} client whose current event is the message */
   constructor(client) {
     const sourceTime = event.number(Field.source_time);
+    const expires = event.number(Field.expires_ms);
     this.#client = client;
     this.channel = event.text(Field.channel);
     this.seq = event.number(Field.seq);
@@ -28,6 +33,7 @@ class Message {
     this.clientId = event.text(Field.client_id);
     this.sender = event.text(Field.sender);
     this.time = new Date(event.number(Field.timestamp_ms));
+    this.expires = expires ? new Date(Math.min(expires, DATE_MAX)) : undefined;
     this.sourceSeq = event.number(Field.source_seq) || undefined;
     this.sourceTime = sourceTime ? new Date(sourceTime) : undefined;
   }
@@ -66,6 +72,9 @@ class Subscription {
   /** @type {Set<() => void>} */
   #sleepers = new Set();
   #isClosed = false;
+  #yieldAt = 0;
+  /** @type {Promise<void> | undefined} shared, so that concurrent calls of `next` keep their order */
+  #yielding;
   /** @type {TwofoldError | undefined} */
   #failure;
   /** @type {(nothing?: undefined) => void} */
@@ -105,6 +114,8 @@ class Subscription {
     const signal = check.signal(wait?.signal);
     const timeout = check.timeout(wait?.timeout);
     const deadline = timeout === check.FOREVER ? Infinity : performance.now() + timeout;
+    if (this.#items.length > 0 && performance.now() >= this.#yieldAt) this.#yielding ??= this.#yield();
+    if (this.#yielding) await this.#yielding;
     while (!this.#isClosed && !this.#client.isClosing) {
       if (signal?.aborted) throw abortError(signal);
       const item = this.#items.shift();
@@ -127,12 +138,28 @@ class Subscription {
     return { value: undefined, done: true };
   }
 
-  async close() {
+  /** @param {{timeout?: number}} [options] */
+  async close(options) {
+    const timeout = check.timeout(options?.timeout);
     this.#isClosed = true;
     this.#items = [];
     this.#client.notify(Verb.cancel, this.#cookie);
     this.#wake();
-    await this.#ended;
+    await (timeout === check.FOREVER ? this.#ended : this.#endWithin(timeout));
+  }
+
+  /** @param {number} ms */
+  #endWithin(ms) {
+    return new Promise((resolve, reject) => {
+      const timer = setTimeout(reject, ms, libraryError("timeout", "the last confirmations may not be stored", true));
+      this.#ended.then(() => resolve(clearTimeout(timer)));
+    });
+  }
+
+  async #yield() {
+    await setImmediate();
+    this.#yieldAt = performance.now() + TIME_SLICE;
+    this.#yielding = undefined;
   }
 
   /**
@@ -172,9 +199,12 @@ class Subscription {
   /** @param {TwofoldError} [failure] */
   #end(failure) {
     this.#failure = failure;
+    if (failure?.code === "taken_over") this.#items = []; // the successor gets them
     this.#wake();
     this.#onEnd();
   }
 }
+
+makeClosable(Subscription);
 
 module.exports = { Subscription };

@@ -2,7 +2,11 @@
 
 Only the library's lock guards the spool. The signals here are shared record locks on its directory, which need no disk
 space and end with their process. An offset stands for a time of the monotonic clock, so the signals of a stopped
-process expire too. Where the directory cannot be locked, nobody waits."""
+process expire too. Where the directory cannot be locked, nobody waits.
+
+A job in a default `close()` keeps its spool during a handshake or while it has a route, so that frequent jobs also send
+on a slow link. A waiting job takes over earlier if its `timeout` is near, or if it was already waiting when that close
+began. A holder that has itself waited gets 2 s to begin its close before others raise `Invalid`."""
 import contextlib
 import fcntl
 import os

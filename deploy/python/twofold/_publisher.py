@@ -1,13 +1,15 @@
 """Publishes in order per channel, and holds messages back while there is no room or no route."""
 import time
 from collections import OrderedDict
-from ctypes import Array, c_char_p
+from ctypes import Array, c_char_p, c_size_t
+from itertools import islice
 
 from . import _library as tf
 from ._engine import NOTICE_AFTER, Engine, Request, Wait, Waits, warn
 from ._values import Ack, AckWithReceipt, Copy, Error, Refused
 
 SPOOLED = Ack(0, False)
+BATCH_MAX = 256  # messages for one sync; more would save little, and a full spool is offered them again
 
 
 def read_ack(event: int, has_receipt: bool) -> Ack:
@@ -44,7 +46,6 @@ class Publisher:
     def __init__(self, engine: Engine, has_spool: bool) -> None:
         self._engine = engine
         self._has_spool = has_spool
-        self._send_call = tf.peer_send_to_spool if has_spool else tf.peer_send
         self._queues: dict[bytes, OrderedDict[int, Publish]] = {}
         self._flushes = Waits()
         self._refusal: Refused | None = None  # the last one that no caller was waiting for
@@ -63,7 +64,7 @@ class Publisher:
     def add(self, request: Publish) -> None:
         if request.name in self._queues:
             self._queues[request.name][request.cookie] = request
-        elif not self._send(request):
+        elif self._has_spool or not self._send(request):  # those of one turn share a sync
             self._queues[request.name] = OrderedDict({request.cookie: request})
 
     def remove(self, request: Publish) -> None:
@@ -71,8 +72,11 @@ class Publisher:
 
     def step(self) -> None:
         for name, queue in list(self._queues.items()):
-            while queue and self._send(next(iter(queue.values()))):
-                queue.popitem(last=False)
+            if self._has_spool:
+                self._spool(name, queue)
+            else:
+                while queue and self._send(next(iter(queue.values()))):
+                    queue.popitem(last=False)
             if not queue:
                 del self._queues[name]
         if self._flushes:
@@ -105,22 +109,35 @@ class Publisher:
 
     def _send(self, request: Publish) -> bool:
         """Returns False if it has to wait."""
-        if not self._engine.connected and not self._has_spool:
+        if not self._engine.connected:
             return False
-        err = self._send_call(self._engine.peer, request.name, request.body, len(request.body), request.options,
-                              request.cookie)
+        err = tf.peer_send(self._engine.peer, request.name, request.body, len(request.body), request.options,
+                           request.cookie)
         if err == tf.AGAIN:
-            request.timeout_text = "the spool is full" if self._has_spool else request.timeout_text
             return False
         if err:
-            error = tf.last_error()
-            request.sent = error.sent = self._has_spool and error.code == "io"  # it may have reached the disk
-            self._engine.fail(request, error)
-        elif self._has_spool:
-            self._engine.finish(request, SPOOLED)
+            self._engine.fail(request, tf.last_error())
         else:
             request.sent = True
         return True
+
+    def _spool(self, name: bytes, queue: OrderedDict[int, Publish]) -> None:
+        """Writes a channel's messages until its spool is full."""
+        handled = c_size_t()
+        while batch := list(islice(queue.values(), BATCH_MAX)):
+            items = [tf.BatchItem(each.body, len(each.body), each.options, each.cookie) for each in batch]
+            err = tf.peer_send_batch(self._engine.peer, name, (tf.BatchItem * len(items))(*items), len(items), handled)
+            if err == tf.AGAIN:
+                batch[0].timeout_text = "the spool is full"
+                return
+            for request in batch[:handled.value]:
+                del queue[request.cookie]
+                if err:
+                    error = tf.last_error()
+                    request.sent = error.sent = error.code == "io"  # it may have reached the disk
+                    self._engine.fail(request, error)
+                else:
+                    self._engine.finish(request, SPOOLED)
 
     def _ack(self, event: int) -> None:
         if not self._has_spool and (request := self._engine.requests.get(tf.event_number(event, b"cookie"))):

@@ -16,6 +16,7 @@ else:
 BRIDGE_ID = re.compile(r"b~([0-9]{1,19})~(?!0+~)([0-9]{1,19})~([0-9a-f]{16})")
 CLOCK_SET_MS = 1577836800000  # a bridge may correct the seconds of an earlier time, and then writes a leading zero
 EPOCH = datetime.fromtimestamp(0, timezone.utc)
+LATEST_MS = 253402300799000  # a datetime ends with the year 9999
 
 
 class Error(Exception):
@@ -129,8 +130,21 @@ class Route:
     received_bytes: int
 
 
+class Expiring:
+    """Programs pass messages to `dataclasses.astuple`, so the expiry is not one of their fields."""
+
+    __slots__ = ("_expires_ms",)
+    _expires_ms: int
+
+    @property
+    def expires(self) -> datetime | None:
+        """When it expires, or None. That time can pass while the message waits in the client."""
+        expires_ms = getattr(self, "_expires_ms", 0)
+        return EPOCH + timedelta(milliseconds=min(expires_ms, LATEST_MS)) if expires_ms else None
+
+
 @dataclass(slots=True, eq=False)
-class Content:
+class Content(Expiring):
     """The fields of a message."""
 
     channel: str
@@ -143,14 +157,15 @@ class Content:
     uid: str = ""
     """Unique among all messages of a relay. A message that a bridge sends again after a restore gets a new one."""
 
-    def __reduce__(self) -> tuple[type[Self], tuple[Any, ...]]:
+    def __reduce__(self) -> tuple[type[Self], tuple[Any, ...], Any]:
         """A pickled message leaves its subscription behind."""
-        return type(self), tuple(getattr(self, field.name) for field in fields(self))
+        state = (None, {"_expires_ms": self._expires_ms}) if self.expires else None
+        return type(self), tuple(getattr(self, field.name) for field in fields(self)), state
 
     def __copy__(self) -> Self:
-        kind, values = self.__reduce__()
+        kind, values, _ = self.__reduce__()
         result = kind(*values)
-        for name in getattr(kind, "__slots__"):
+        for name in (*getattr(kind, "__slots__"), "_expires_ms"):
             if hasattr(self, name):
                 setattr(result, name, getattr(self, name))
         return result

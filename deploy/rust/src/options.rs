@@ -105,7 +105,21 @@ impl Options {
         self.option("wait", "no")
     }
 
-    /// Is told of each change of the connection's state.
+    /// Treats a refusal of the key as an outage, instead of stopping for good. Connecting then waits
+    /// through a refusal too.
+    pub fn keep_dialling(self) -> Self {
+        self.option("stop_when_refused", "no")
+    }
+
+    /// Makes dropping the future of any publish or call withdraw it, unless it has left or is in the
+    /// spool. Use this with a runtime's `timeout` or `select!`.
+    pub fn withdraw_on_drop(mut self) -> Self {
+        self.settings.withdraws_on_drop = true;
+        self
+    }
+
+    /// Is told of each change of the connection's state. By default, an outage is printed to stderr
+    /// after two seconds.
     pub fn on_state(mut self, report: impl Fn(State) + Send + Sync + 'static) -> Self {
         self.callbacks.on_state = Some(Arc::new(report));
         self
@@ -121,6 +135,12 @@ impl Options {
 }
 
 impl Publish {
+    /// Like [`Options::withdraw_on_drop`], for this publish alone.
+    pub fn withdraw_on_drop(mut self) -> Self {
+        self.settings.withdraws_on_drop = true;
+        self
+    }
+
     /// Makes the publish safe to repeat: a channel stores each id of one key once. An id has
     /// characters from `A-Z a-z 0-9 . _ : ~ -`.
     pub fn id(self, id: impl AsRef<str>) -> Self {
@@ -197,6 +217,12 @@ impl Subscribe {
 }
 
 impl Call {
+    /// Like [`Options::withdraw_on_drop`], for this call alone.
+    pub fn withdraw_on_drop(mut self) -> Self {
+        self.settings.withdraws_on_drop = true;
+        self
+    }
+
     /// Passes one more reference or object along with the call.
     pub fn reference(mut self, reference: &Reference) -> Self {
         self.references.push(reference.clone());

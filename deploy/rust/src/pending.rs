@@ -1,4 +1,5 @@
 use crate::library::Handle;
+use crate::uncollected::{Claim, Uncollected};
 use crate::{lock, Error, Result};
 use std::future::Future;
 use std::pin::Pin;
@@ -11,10 +12,11 @@ use std::{fmt, mem};
 struct Slot<T> {
     outcome: Option<Result<T>>,
     waker: Option<Waker>,
+    claim: Option<Claim>,
 }
 
 /// The outcome of an operation that has started. Dropping it ends only the wait: a publish or a
-/// call goes on.
+/// call goes on, unless it has [`withdraw_on_drop`](crate::Options::withdraw_on_drop).
 #[must_use = "the operation has started, but its failure would go unnoticed"]
 pub struct Pending<T> {
     slot: Arc<Mutex<Slot<T>>>,
@@ -27,6 +29,7 @@ pub(crate) fn pending<T>() -> (Resolver<T>, Pending<T>) {
     let slot = Arc::new(Mutex::new(Slot {
         outcome: None,
         waker: None,
+        claim: None,
     }));
     (
         Resolver(slot.clone()),
@@ -48,6 +51,14 @@ impl<T> Resolver<T> {
         }
     }
 
+    /// Also records the failure, until the program reads it.
+    pub fn fail_recorded(&self, error: Error, failures: &Arc<Uncollected>) {
+        let mut slot = lock(&self.0);
+        slot.claim = failures.add(&error, slot.waker.is_some());
+        drop(slot);
+        self.resolve(Err(error));
+    }
+
     fn is_awaited(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
@@ -59,8 +70,8 @@ impl<T> Pending<T> {
         block_on(self, None)
     }
 
-    /// For a connection, subscription or server, which would be dropped when it arrives. During an
-    /// outage, such requests would otherwise pile up.
+    /// A connection, subscription or server always needs this, since it would be dropped when it
+    /// arrives. During an outage, such requests would otherwise pile up.
     pub(crate) fn cancelled_by_drop(mut self, handle: Arc<Handle>, cookie: u64) -> Self {
         self.to_cancel = Some((handle, cookie));
         self
@@ -82,6 +93,9 @@ impl<T> Future for Pending<T> {
         match slot.outcome.take() {
             Some(outcome) => {
                 this.to_cancel = None;
+                if let Some(claim) = slot.claim.take() {
+                    claim.collect();
+                }
                 Poll::Ready(outcome)
             }
             None => {

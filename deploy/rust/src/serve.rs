@@ -86,6 +86,10 @@ fn answer(client: &Arc<Client>, promise: u64, handler: &Handler, request: Reques
 }
 
 impl Listener for Service {
+    fn has_closures(&self) -> bool {
+        true
+    }
+
     fn take(&self, client: &Arc<Client>, event: &Event) {
         match event.kind() {
             library::CALLED => self.start_call(client, event),

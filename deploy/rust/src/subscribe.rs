@@ -9,8 +9,12 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use std::{fmt, mem};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{fmt, mem, thread};
+
+/// A backlog yields to the executor this often. tokio may look at its timers and signals only after
+/// 61 yields.
+const TIME_SLICE: Duration = Duration::from_millis(1);
 
 /// A message that was stored in a channel.
 #[derive(Clone)]
@@ -33,6 +37,8 @@ pub struct Message {
     pub sender: String,
     /// When it was stored.
     pub time: SystemTime,
+    /// When it expires. That time can pass while the message waits in the client.
+    pub expires: Option<SystemTime>,
     /// After a bridge: its number at the source.
     pub source_seq: Option<u64>,
     /// After a bridge: when the source stored it.
@@ -67,6 +73,7 @@ impl Message {
             client_id: event.text("client_id\0"),
             sender: event.text("sender\0"),
             time: time(event.number("timestamp_ms\0")).unwrap_or(UNIX_EPOCH),
+            expires: optional("expires_ms\0").and_then(time),
             source_seq,
             source_time: source_seq.and_then(|_| time(optional("source_time\0")?)),
             handle: client.handle.clone(),
@@ -119,6 +126,8 @@ enum Item {
 struct Inbox {
     items: VecDeque<Item>,
     end: Option<Result<()>>,
+    /// The end of the consumer's time slice. `None`: it has just yielded or waited.
+    yield_at: Option<Instant>,
     /// By the number of their future.
     wakers: BTreeMap<u64, Waker>,
 }
@@ -148,8 +157,23 @@ impl Feed {
     }
 
     fn end(&self, outcome: Result<()>) {
-        self.change(|inbox| inbox.end = Some(outcome.clone()));
+        self.change(|inbox| {
+            if matches!(&outcome, Err(error) if error.code == "taken_over") {
+                inbox.items.clear(); // the successor gets them
+            }
+            inbox.end = Some(outcome.clone());
+        });
         self.ended.set(outcome);
+    }
+
+    fn must_yield(&self) -> bool {
+        let now = Instant::now();
+        let mut inbox = lock(&self.inbox);
+        let is_due = now >= *inbox.yield_at.get_or_insert(now + TIME_SLICE);
+        if is_due {
+            inbox.yield_at = None;
+        }
+        is_due && !inbox.items.is_empty()
     }
 
     fn pop(&self, cookie: u64, future: u64, waker: &Waker) -> Poll<Result<Option<Item>>> {
@@ -164,6 +188,7 @@ impl Feed {
         if let Some(end) = inbox.end.clone() {
             return Poll::Ready(end.map(|()| None));
         }
+        inbox.yield_at = None;
         inbox.wakers.insert(future, waker.clone());
         Poll::Pending
     }
@@ -182,6 +207,10 @@ struct Subscriber {
 }
 
 impl Listener for Subscriber {
+    fn has_closures(&self) -> bool {
+        self.feed.on_gap.is_some()
+    }
+
     fn take(&self, client: &Arc<Client>, event: &Event) {
         match event.kind() {
             library::ACTIVITY => self.feed.push(Item::Message(Message::read(client, event))),
@@ -244,6 +273,7 @@ impl Subscription {
         self.futures += 1;
         Next {
             number: self.futures,
+            shares_thread: true,
             cookie: self.cookie,
             feed: self.feed.clone(),
         }
@@ -258,6 +288,28 @@ impl Subscription {
         });
         self.relay.client().handle.cancel(self.cookie);
         self.feed.ended.future()
+    }
+
+    /// Like [`close`](Self::close), but fails with `timeout` after this time. The confirmations may
+    /// still be stored.
+    pub fn close_within(&self, timeout: Duration) -> Pending<()> {
+        let closed = self.close();
+        let (resolver, outcome) = pending();
+        let explain = |mut error: Error| {
+            if error.code == "timeout" {
+                error.message = "the last confirmations may not be stored".into();
+                error.sent = true;
+            }
+            error
+        };
+        let timer = move || resolver.resolve(block_on(closed, Some(timeout)).map_err(explain));
+        match thread::Builder::new().spawn(timer) {
+            Ok(_) => outcome,
+            Err(cause) => Pending::failed(Error::library(
+                "io",
+                format!("cannot start a thread: {cause}"),
+            )),
+        }
     }
 }
 
@@ -276,6 +328,7 @@ impl fmt::Debug for Subscription {
 /// The future of [`Subscription::next`].
 #[must_use = "it takes a message only when it is awaited"]
 pub struct Next {
+    shares_thread: bool,
     number: u64,
     cookie: u64,
     feed: Arc<Feed>,
@@ -283,12 +336,14 @@ pub struct Next {
 
 impl Next {
     /// Blocks this thread until the result is known.
-    pub fn wait(self) -> Result<Option<Message>> {
+    pub fn wait(mut self) -> Result<Option<Message>> {
+        self.shares_thread = false;
         block_on(self, None)
     }
 
     /// Like [`wait`](Self::wait), but fails with `timeout` after this time. Nothing is lost then.
-    pub fn wait_timeout(self, timeout: Duration) -> Result<Option<Message>> {
+    pub fn wait_timeout(mut self, timeout: Duration) -> Result<Option<Message>> {
+        self.shares_thread = false;
         block_on(self, Some(timeout))
     }
 }
@@ -298,6 +353,10 @@ impl Future for Next {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         loop {
+            if self.shares_thread && self.feed.must_yield() {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
             match self.feed.pop(self.cookie, self.number, context.waker())? {
                 Poll::Ready(Some(Item::Gap(gap))) => self.feed.report(gap),
                 Poll::Ready(Some(Item::Message(message))) => return Poll::Ready(Ok(Some(message))),

@@ -16,12 +16,14 @@ struct State {
     jobs: VecDeque<Job>,
     threads: usize,
     idle: usize,
+    is_awaited: bool,
 }
 
 pub struct Workers {
     limit: usize,
     state: Mutex<State>,
     arrived: Condvar,
+    finished: Condvar,
 }
 
 impl Workers {
@@ -30,6 +32,7 @@ impl Workers {
             limit,
             state: Mutex::default(),
             arrived: Condvar::new(),
+            finished: Condvar::new(),
         })
     }
 
@@ -48,6 +51,14 @@ impl Workers {
         Ok(())
     }
 
+    /// Waits until all jobs have finished, or until the timeout.
+    pub fn await_idle(&self, timeout: Duration) {
+        let mut state = lock(&self.state);
+        state.is_awaited = true;
+        let is_busy = |state: &mut State| !state.jobs.is_empty() || state.idle < state.threads;
+        drop(self.finished.wait_timeout_while(state, timeout, is_busy));
+    }
+
     fn work(&self) {
         while let Some(job) = self.take() {
             let _ = panic::catch_unwind(AssertUnwindSafe(job)); // the panic hook has reported it
@@ -57,6 +68,9 @@ impl Workers {
     fn take(&self) -> Option<Job> {
         let mut state = lock(&self.state);
         state.idle += 1;
+        if state.is_awaited {
+            self.finished.notify_all();
+        }
         let (mut state, _) = self
             .arrived
             .wait_timeout_while(state, IDLE, |state| state.jobs.is_empty())

@@ -5,6 +5,9 @@
 #include "node/base/list.h"
 #include "node/twofold.h"
 
+/* Bytes that may wait with wait_for_room. Only a program that publishes on without waiting gets this far. */
+#define TF_ASYNC_PATIENT_MAX ((size_t)2 << 30)
+
 typedef enum tf_async_verb {
     /* Requests, which have an outcome */
     TF_ASYNC_OPEN,
@@ -30,6 +33,7 @@ typedef struct tf_async_command {
     tf_list_node in_mailbox;
     tf_async_verb verb;
     bool is_hard;
+    bool waits_for_room;
     size_t size; /* of a copy, with all that it points to */
     uint64_t cookie;
     tf_time deadline;

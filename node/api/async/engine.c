@@ -8,10 +8,17 @@
 #include "node/api/async/subscriber.h"
 #include "node/api/error.h"
 #include "node/api/text_calls.h"
+#include "node/runtime/peer.h"
 
-#define EVENTS_PER_TURN 512u /* then the program gets them, and the node runs again */
+#define EVENTS_PER_TURN 512u          /* then the program gets them, and the node runs again */
+#define OUTAGE_AFTER (2 * TF_SECOND)  /* a relay restarts in less */
+#define SLOWEST_DIAL (10 * TF_SECOND) /* a handshake takes three round trips, of up to 3 s each */
 
-const tf_named tf_async_open_option_table[] = {{.name = "wait", .kind = TF_NAMED_FLAG}, {.name = NULL}};
+enum { OPEN_WAIT, OPEN_WARNINGS, OPEN_OPTIONS };
+
+const tf_named tf_async_open_option_table[OPEN_OPTIONS + 1] = {
+    [OPEN_WAIT] = {.name = "wait", .kind = TF_NAMED_FLAG},
+    [OPEN_WARNINGS] = {.name = "warnings", .kind = TF_NAMED_FLAG}};
 
 typedef struct engine {
     tf_async_env env;
@@ -23,6 +30,8 @@ typedef struct engine {
     tf_async_server server;
     tf_async_task *opening; /* until its outcome */
     tf_wait_cause cause;    /* of the last TF_EVENT_DISCONNECTED */
+    tf_time offline_since;
+    unsigned warned; /* one bit for each cause of this outage */
     bool is_closing;
     bool is_draining;
     tf_time close_by;
@@ -63,8 +72,8 @@ static void finish_opening(engine *e)
 static tf_err dial(engine *e, const tf_async_command *command)
 {
     tf_async_env *env = &e->env;
-    tf_named_value wait;
-    tf_err err = tf_named_read(command->options, tf_async_open_option_table, &wait);
+    tf_named_value values[OPEN_OPTIONS];
+    tf_err err = tf_named_read(command->options, tf_async_open_option_table, values);
     err = err != TF_OK ? err : tf_node_open_checked(&env->node, command->name, command->options);
     if (err != TF_OK) {
         return err;
@@ -73,6 +82,8 @@ static tf_err dial(engine *e, const tf_async_command *command)
         return tf_fail(TF_ERR_IO, "epoll is not available");
     }
     env->has_spool = tf_named_text(command->options, "spool") != NULL;
+    env->wants_warnings = values[OPEN_WARNINGS].number != 0;
+    const tf_named_value wait = values[OPEN_WAIT];
     const bool awaits_route = wait.text != NULL ? wait.number != 0 : !env->has_spool;
     const bool may_precede_relay = !awaits_route || command->deadline != TF_NEVER;
     err = tf_node_add_peer_checked(env->node, command->name, command->options, may_precede_relay, &env->peer);
@@ -93,6 +104,16 @@ static void open_connection(engine *e, tf_async_command *command)
     tf_wipe(command, command->size); /* a ticket, or a proxy's password */
 }
 
+static const char *outage_code(const tf_peer *peer, tf_wait_cause cause)
+{
+    if (cause == TF_WAIT_WRONG_HOST) {
+        return "wrong_host";
+    }
+    const bool is_key_refused = cause == TF_WAIT_REFUSED && tf_slice_eq(tf_slice_str(tf_peer_last_failure(peer)->code),
+                                                                        tf_slice_str(tf_close_text(TF_CLOSE_REFUSED)));
+    return is_key_refused ? "unauthorized" : "";
+}
+
 static void watch_routes(engine *e)
 {
     tf_wait wait = {.cause = TF_WAIT_NONE};
@@ -102,13 +123,17 @@ static void watch_routes(engine *e)
     if (is_connected == e->env.is_connected && !has_new_cause) {
         return;
     }
+    if (e->env.is_connected) {
+        e->offline_since = tf_edge_now();
+        e->warned = 0;
+    }
     e->env.is_connected = is_connected;
     e->cause = has_cause ? wait.cause : TF_WAIT_UNREACHABLE;
     if (is_connected) {
         tf_mailbox_emit(e->env.mailbox, tf_async_result_new(TF_EVENT_CONNECTED, 0, NULL));
         finish_opening(e);
     } else {
-        const tf_node_event event = {.code = tf_slice_str(e->cause == TF_WAIT_WRONG_HOST ? "wrong_host" : ""),
+        const tf_node_event event = {.code = tf_slice_str(outage_code(e->env.peer, e->cause)),
                                      .text =
                                          has_cause && wait.text.len > 0 ? wait.text : tf_slice_str("no route works")};
         tf_mailbox_emit(e->env.mailbox, tf_async_result_new(TF_EVENT_DISCONNECTED, 0, &event));
@@ -281,6 +306,26 @@ static tf_async_reason describe_timeout(const engine *e, const char *what)
     return tf_async_reason_of(tf_async_last_failure());
 }
 
+/* Returns when to look again. Another key at the relay's address is reported at once, by its code. */
+static tf_time warn_of_outage(engine *e, tf_time now)
+{
+    const unsigned cause = 1u << (e->cause == TF_WAIT_NONE ? TF_WAIT_UNREACHABLE : e->cause);
+    const bool is_reported = (e->warned & cause) != 0 || e->cause == TF_WAIT_WRONG_HOST;
+    if (!e->env.wants_warnings || e->env.is_connected || e->is_closing || is_reported) {
+        return TF_NEVER;
+    }
+    const bool is_first_dial = tf_peer_number(e->env.peer, "first_dial") != 0;
+    const tf_time due = e->offline_since + (is_first_dial ? SLOWEST_DIAL : OUTAGE_AFTER);
+    if (now < due) {
+        return due;
+    }
+    const tf_async_reason reason = describe_timeout(e, "waiting for the relay");
+    const tf_node_event event = {.code = tf_slice_str("outage"), .text = tf_slice_str(reason.text)};
+    tf_mailbox_emit(e->env.mailbox, tf_async_result_new(TF_EVENT_WARNING, 0, &event));
+    e->warned |= cause;
+    return TF_NEVER;
+}
+
 static void expire(engine *e, tf_time now)
 {
     if (next_deadline(e) > now) {
@@ -389,14 +434,15 @@ static bool turn(engine *e)
     }
     const tf_time node_due = wait_ms < 0 ? TF_NEVER : now + (tf_time)wait_ms * TF_MS;
     const tf_time request_due = tf_time_min(next_deadline(e), e->server.retry_at);
-    const tf_time due = tf_time_min(node_due, tf_time_min(request_due, e->close_by));
+    const tf_time own_due = tf_time_min(warn_of_outage(e, now), e->close_by);
+    const tf_time due = tf_time_min(node_due, tf_time_min(request_due, own_due));
     tf_mailbox_wait(e->env.mailbox, tf_node_fd(e->env.node), has_more ? now : due);
     return true;
 }
 
 void *tf_async_engine_run(void *mailbox)
 {
-    engine e = {.env = {.mailbox = mailbox, .tasks = &e.tasks}};
+    engine e = {.env = {.mailbox = mailbox, .tasks = &e.tasks}, .offline_since = tf_edge_now()};
     tf_async_tasks_init(&e.tasks, mailbox);
     tf_async_references_init(&e.references, &e.env);
     tf_async_publisher_init(&e.publisher, &e.env);

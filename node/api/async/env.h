@@ -11,6 +11,7 @@ typedef struct tf_async_env {
     tf_async_tasks *tasks;
     bool is_connected; /* a route works */
     bool has_spool;
+    bool wants_warnings;
 } tf_async_env;
 
 /* For a map whose values are pointers. */

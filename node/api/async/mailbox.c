@@ -153,7 +153,8 @@ static tf_err admit(const tf_mailbox *box, const tf_async_command *command)
     if (box->is_shut || (box->state.is_closing && !is_allowed_while_closing(box, command))) {
         return tf_fail_code(TF_ERR_CLOSED, box->refusal.code, "%s", box->refusal.text);
     }
-    if (tf_async_is_request(command->verb) && box->queued_bytes > QUEUED_MAX) {
+    const size_t limit = command->waits_for_room ? TF_ASYNC_PATIENT_MAX : QUEUED_MAX;
+    if (tf_async_is_request(command->verb) && box->queued_bytes > limit) {
         return tf_fail_code(TF_ERR_AGAIN, "overloaded", "too many requests are waiting");
     }
     return TF_OK;

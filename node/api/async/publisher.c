@@ -2,9 +2,12 @@
 
 #include <stdlib.h>
 
+#include "node/api/batch.h"
 #include "node/api/error.h"
 #include "node/api/text_calls.h"
 #include "node/runtime/spools.h"
+
+#define BATCH_MAX 256u /* messages for one sync; more would save little, and a full spool is offered them again */
 
 /* Without a spool, its address is the cookie of the node's send. */
 typedef struct send_task {
@@ -29,9 +32,12 @@ static tf_slice body_of(const tf_async_command *command)
 tf_err tf_async_publish_prepare(tf_async_command *command)
 {
     tf_named_send send;
-    const tf_err err = tf_named_send_check(&send, command->name, body_of(command), command->options);
+    tf_named_value waits;
+    tf_err err = tf_named_send_check(&send, command->name, body_of(command), command->options);
+    err = err != TF_OK ? err : tf_named_read(command->options, tf_async_send_option_table, &waits);
     if (err == TF_OK) {
         command->expires_ms = send.args.expires_ms;
+        command->waits_for_room = waits.number != 0;
     }
     return err;
 }
@@ -85,30 +91,75 @@ static void withdraw_send(void *owner, tf_async_task *task, tf_async_failure fai
     }
 }
 
+static tf_err give_to_node(tf_peer *peer, const tf_async_command *command, uint64_t cookie)
+{
+    tf_named_send named;
+    const tf_err err = tf_named_send_read(&named, body_of(command), command->options);
+    named.args.expires_ms = command->expires_ms;
+    named.args.cookie = cookie;
+    return err != TF_OK ? err : tf_peer_send_checked(peer, command->name, command->options, &named);
+}
+
 static bool try_send(void *owner, tf_async_entry *entry)
 {
     tf_async_publisher *publisher = owner;
-    const tf_async_env *env = publisher->env;
     send_task *send = TF_CONTAINER(entry, send_task, entry);
-    const tf_async_command *command = send->command;
-    tf_named_send named;
-    tf_err err = tf_named_send_read(&named, body_of(command), command->options);
-    named.args.expires_ms = command->expires_ms;
-    named.args.cookie = env->has_spool ? 0 : (uintptr_t)send;
-    err = err != TF_OK ? err : tf_peer_send_checked(env->peer, command->name, command->options, &named);
+    const tf_err err = give_to_node(publisher->env->peer, send->command, (uintptr_t)send);
     if (err == TF_ERR_AGAIN) {
         return false;
     }
     if (err != TF_OK) {
-        send->task.sent = env->has_spool && err == TF_ERR_IO; /* it may have reached the disk */
         fail_send(publisher, send, tf_async_last_failure());
-    } else if (env->has_spool) {
-        finish_send(publisher, send, NULL);
     } else {
         send->task.sent = true;
         release_message(publisher, send);
     }
     return true;
+}
+
+typedef struct spool_batch {
+    tf_peer *peer;
+    send_task *sends[BATCH_MAX];
+} spool_batch;
+
+static tf_err spool_one(const void *ctx, size_t index)
+{
+    const spool_batch *batch = ctx;
+    return give_to_node(batch->peer, batch->sends[index]->command, 0);
+}
+
+/* The messages that wait behind the entry share its sync. */
+static bool try_spool(void *owner, tf_async_entry *entry)
+{
+    tf_async_publisher *publisher = owner;
+    spool_batch batch = {.peer = publisher->env->peer};
+    size_t count = 0;
+    size_t handled = 0;
+    for (; entry != NULL && count < BATCH_MAX; entry = tf_async_entry_next(entry)) {
+        batch.sends[count++] = TF_CONTAINER(entry, send_task, entry);
+    }
+    const tf_err err = tf_batch_send(batch.peer, spool_one, &batch, count, &handled);
+    if (err == TF_ERR_AGAIN) {
+        return false;
+    }
+    TF_ASSERT(handled <= count);
+    for (size_t i = 0; i < handled; i++) {
+        if (err == TF_OK) {
+            finish_send(publisher, batch.sends[i], NULL);
+        } else {
+            batch.sends[i]->task.sent = err == TF_ERR_IO; /* it may have reached the disk */
+            fail_send(publisher, batch.sends[i], tf_async_last_failure());
+        }
+    }
+    return true;
+}
+
+static void report_room(tf_async_publisher *publisher)
+{
+    for (tf_async_entry *entry; (entry = tf_async_queues_next_with_room(&publisher->queues)) != NULL;) {
+        const uint64_t cookie = TF_CONTAINER(entry, send_task, entry)->task.cookie;
+        tf_mailbox_emit(publisher->env->mailbox, tf_async_result_new(TF_EVENT_ROOM, cookie, NULL));
+    }
 }
 
 void tf_async_publisher_add(tf_async_publisher *publisher, tf_async_command **command)
@@ -125,12 +176,20 @@ void tf_async_publisher_add(tf_async_publisher *publisher, tf_async_command **co
     tf_list_append(&publisher->sends, &send->in_publisher);
 
     const char *channel = send->command->name;
+    const size_t bytes = send->command->size + sizeof(*send);
+    if (send->command->waits_for_room) {
+        if (tf_async_queues_add_patient(&publisher->queues, channel, &send->entry, bytes) != TF_OK) {
+            fail_send(publisher, send, tf_async_last_failure());
+        }
+        report_room(publisher);
+        return;
+    }
     const bool may_skip_queue =
         env->is_connected && !env->has_spool && !tf_async_queues_have(&publisher->queues, channel);
     if (may_skip_queue && try_send(publisher, &send->entry)) {
         return;
     }
-    if (tf_async_queues_add(&publisher->queues, channel, &send->entry, send->command->size + sizeof(*send)) != TF_OK) {
+    if (tf_async_queues_add(&publisher->queues, channel, &send->entry, bytes) != TF_OK) {
         fail_send(publisher, send, tf_async_last_failure());
     }
 }
@@ -248,8 +307,12 @@ static void settle_flushes(tf_async_publisher *publisher)
 
 bool tf_async_publisher_step(tf_async_publisher *publisher)
 {
-    const bool can_send = publisher->env->is_connected || publisher->env->has_spool;
-    if (can_send && tf_async_queues_run(&publisher->queues, try_send, publisher)) {
+    const bool has_spool = publisher->env->has_spool;
+    const bool can_send = publisher->env->is_connected || has_spool;
+    const bool has_more =
+        can_send && tf_async_queues_run(&publisher->queues, has_spool ? try_spool : try_send, publisher);
+    report_room(publisher);
+    if (has_more) {
         return true;
     }
     settle_flushes(publisher);

@@ -8,12 +8,13 @@
 
 #define QUEUE_MAX ((size_t)64 << 20) /* bytes, like a channel's default in a spool */
 #define TOTAL_MAX (16 * QUEUE_MAX)
-#define TURN (5 * TF_MS) /* each spooled message waits for the disk, and deadlines must hold meanwhile */
+#define TURN (5 * TF_MS) /* spooled messages wait for the disk, and deadlines must hold meanwhile */
 
 struct tf_async_queue {
     tf_chain by_name;
     tf_list_node in_waiting;
     tf_list entries;
+    tf_list without_room; /* its patient entries, while it is beyond a limit */
     size_t bytes;
     size_t in_flight;
     char name[];
@@ -28,6 +29,7 @@ void tf_async_queues_init(tf_async_queues *queues)
 {
     tf_async_map_init(&queues->by_name);
     tf_list_init(&queues->waiting);
+    tf_list_init(&queues->with_room);
     queues->bytes = 0;
 }
 
@@ -62,17 +64,34 @@ static tf_async_queue *create(tf_async_queues *queues, const char *name)
     }
     memcpy(queue->name, name, size);
     tf_list_init(&queue->entries);
+    tf_list_init(&queue->without_room);
     return queue;
 }
 
-tf_err tf_async_queues_add(tf_async_queues *queues, const char *name, tf_async_entry *entry, size_t bytes)
+static void move_before(tf_list_node *place, tf_list_node *node)
 {
+    tf_list_remove(node);
+    tf_list_insert(place, node);
+}
+
+static void check_room(tf_async_queues *queues, tf_async_queue *queue)
+{
+    if (queue->bytes <= QUEUE_MAX && queues->bytes <= TOTAL_MAX) {
+        TF_LIST_FOR_EACH (at, &queue->without_room) {
+            move_before(&queues->with_room.head, at);
+        }
+    }
+}
+
+static tf_err add(tf_async_queues *queues, const char *name, tf_async_entry *entry, size_t bytes, bool is_patient)
+{
+    const size_t total_max = is_patient ? TF_ASYNC_PATIENT_MAX : TOTAL_MAX;
     tf_async_queue *queue = find(queues, name);
-    if (queue != NULL && queue->bytes + bytes > QUEUE_MAX) {
+    if (!is_patient && queue != NULL && queue->bytes + bytes > QUEUE_MAX) {
         return tf_fail_code(TF_ERR_AGAIN, "overloaded", "%zu MiB are already waiting for %s", QUEUE_MAX >> 20, name);
     }
-    if (queues->bytes + bytes > TOTAL_MAX) {
-        return tf_fail_code(TF_ERR_AGAIN, "overloaded", "%zu MiB are already waiting to be sent", TOTAL_MAX >> 20);
+    if (queues->bytes + bytes > total_max) {
+        return tf_fail_code(TF_ERR_AGAIN, "overloaded", "%zu MiB are already waiting to be sent", total_max >> 20);
     }
     if (queue == NULL && (queue = create(queues, name)) == NULL) {
         return tf_fail_if(TF_ERR_NOMEM);
@@ -84,7 +103,37 @@ tf_err tf_async_queues_add(tf_async_queues *queues, const char *name, tf_async_e
     tf_list_append(&queue->entries, &entry->in_queue);
     queue->bytes += bytes;
     queues->bytes += bytes;
+    if (is_patient) {
+        tf_list_append(&queue->without_room, &entry->in_room);
+        check_room(queues, queue);
+    }
     return TF_OK;
+}
+
+tf_err tf_async_queues_add(tf_async_queues *queues, const char *name, tf_async_entry *entry, size_t bytes)
+{
+    return add(queues, name, entry, bytes, false);
+}
+
+tf_err tf_async_queues_add_patient(tf_async_queues *queues, const char *name, tf_async_entry *entry, size_t bytes)
+{
+    return add(queues, name, entry, bytes, true);
+}
+
+tf_async_entry *tf_async_queues_next_with_room(tf_async_queues *queues)
+{
+    tf_list_node *first = tf_list_first(&queues->with_room);
+    if (first == NULL) {
+        return NULL;
+    }
+    tf_list_remove(first);
+    return TF_CONTAINER(first, tf_async_entry, in_room);
+}
+
+tf_async_entry *tf_async_entry_next(const tf_async_entry *entry)
+{
+    tf_list_node *next = entry->in_queue.next;
+    return next != &entry->queue->entries.head ? TF_CONTAINER(next, tf_async_entry, in_queue) : NULL;
 }
 
 static void end_wait(tf_async_queues *queues, tf_async_entry *entry)
@@ -93,6 +142,8 @@ static void end_wait(tf_async_queues *queues, tf_async_entry *entry)
     tf_list_remove(&entry->in_queue);
     queue->bytes -= entry->bytes;
     queues->bytes -= entry->bytes;
+    tf_list_remove(&entry->in_room);
+    check_room(queues, queue);
     if (tf_list_is_empty(&queue->entries)) {
         tf_list_remove(&queue->in_waiting);
     }
@@ -126,12 +177,6 @@ void tf_async_queues_remove(tf_async_queues *queues, tf_async_entry *entry)
         tf_chain_remove(&queues->by_name, hash_of(queue->name), &queue->by_name);
         free(queue);
     }
-}
-
-static void move_before(tf_list_node *place, tf_list_node *node)
-{
-    tf_list_remove(node);
-    tf_list_insert(place, node);
 }
 
 bool tf_async_queues_run(tf_async_queues *queues, bool (*send)(void *owner, tf_async_entry *entry), void *owner)

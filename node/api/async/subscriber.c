@@ -87,10 +87,24 @@ static void fail_feed(tf_async_subscriber *subscriber, feed *f, tf_async_failure
     set_state(subscriber, f, ENDED);
 }
 
+static void warn_if_overdue(const tf_async_subscriber *subscriber, const feed *f, const char *channel, bool is_closing)
+{
+    char text[TF_WHY_MAX];
+    const uint64_t seq = subscriber->env->wants_warnings ? tf_sub_overdue(f->sub, channel, is_closing) : 0;
+    if (seq != 0) {
+        (void)tf_why(text, "message %" PRIu64 " of %s is not done, so the next run repeats all later ones", seq,
+                     channel);
+        const tf_node_event event = {.code = tf_slice_str("unfinished"), .text = tf_slice_str(text)};
+        tf_mailbox_emit(subscriber->env->mailbox, tf_async_result_new(TF_EVENT_WARNING, 0, &event));
+    }
+}
+
 static void free_feed(tf_async_subscriber *subscriber, feed *f)
 {
     TF_LIST_FOR_EACH (at, &f->histories) {
-        tf_async_histories_end(&subscriber->histories, TF_CONTAINER(at, tf_async_history, in_owner));
+        tf_async_history *history = TF_CONTAINER(at, tf_async_history, in_owner);
+        warn_if_overdue(subscriber, f, history->channel, true);
+        tf_async_histories_end(&subscriber->histories, history);
     }
     tf_async_tasks_finish(subscriber->env->tasks, &f->task, NULL);
     (void)tf_map_remove(&subscriber->by_number, f->number);
@@ -129,6 +143,7 @@ static void follow_unless_preceded(tf_async_subscriber *subscriber, feed *f)
                TF_OK) {
         fail_feed(subscriber, f, tf_async_last_failure());
     } else {
+        tf_sub_expedite_takeover(f->sub);
         set_state(subscriber, f, OPEN);
     }
 }
@@ -191,6 +206,7 @@ void tf_async_subscriber_confirm(tf_async_subscriber *subscriber, const tf_async
     feed *f = TF_CONTAINER(history->owner, feed, histories);
     const tf_err err = command->verb == TF_ASYNC_DONE ? tf_sub_done(f->sub, history->channel, command->seq)
                                                       : tf_sub_confirm_name(f->sub, history->channel, command->seq);
+    warn_if_overdue(subscriber, f, history->channel, false);
     if (err == TF_ERR_CLOSED && f->state != OPEN) { /* the event that tells why waits behind its pause */
         tf_async_histories_end(&subscriber->histories, history);
     } else if (err != TF_OK && err != TF_ERR_CLOSED) {

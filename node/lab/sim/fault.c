@@ -29,6 +29,18 @@ void tf_fault_set(tf_fault_way *way, tf_scenario_fault fault, uint64_t value)
     }
 }
 
+bool tf_fault_set_trace(tf_fault_way *way, const tf_trace *trace, uint64_t now)
+{
+    const bool had_trace = tf_trace_is_set(&way->replay.trace);
+    const bool has_changed = tf_trace_play(&way->replay, trace, now);
+    if (!had_trace || !has_changed) {
+        return false;
+    }
+    way->free_at = 0;
+    way->bloat = (tf_bloat){0};
+    return true;
+}
+
 tf_fate tf_fault_judge(tf_fault_way *way, tf_test_random *random, size_t len)
 {
     const uint64_t *value = way->value;

@@ -48,6 +48,8 @@ bool tf_fault_burst(bool *in_burst, tf_test_random *random, uint64_t odds, uint6
 
 /* Sets one value. The end of a rate also empties its queue, so that a later rate starts afresh. */
 void tf_fault_set(tf_fault_way *way, tf_scenario_fault fault, uint64_t value);
+/* Sets the trace. True: this has ended another one, whose queued bytes no longer delay new ones. */
+bool tf_fault_set_trace(tf_fault_way *way, const tf_trace *trace, uint64_t now);
 /* The fate of the next packet. BLACKHOLE, STALL and CUT all drop it. */
 tf_fate tf_fault_judge(tf_fault_way *way, tf_test_random *random, size_t len);
 bool tf_fault_repeats(const tf_fault_way *way, tf_test_random *random);

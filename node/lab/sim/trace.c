@@ -7,13 +7,15 @@ bool tf_trace_is_set(const tf_trace *trace)
     return trace->recording != NULL || trace->profile != NULL;
 }
 
-void tf_trace_play(tf_trace_queue *queue, const tf_trace *trace, uint64_t now)
+bool tf_trace_play(tf_trace_queue *queue, const tf_trace *trace, uint64_t now)
 {
     const tf_trace *old = &queue->trace;
     if (old->recording != trace->recording || old->profile != trace->profile || old->seed != trace->seed ||
         old->way != trace->way || old->offset_ms != trace->offset_ms) {
         *queue = (tf_trace_queue){.trace = *trace, .started_at = now};
+        return true;
     }
+    return false;
 }
 
 static tf_slot next_slot(const tf_trace *trace, uint64_t ms)

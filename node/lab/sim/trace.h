@@ -28,8 +28,8 @@ typedef struct tf_trace_queue {
 } tf_trace_queue;
 
 bool tf_trace_is_set(const tf_trace *trace);
-/* Starts to replay the trace at `now` with an empty queue. Does nothing if it is the current trace. */
-void tf_trace_play(tf_trace_queue *queue, const tf_trace *trace, uint64_t now);
+/* Starts to replay the trace at `now` with an empty queue. False: it is the current trace, and nothing changes. */
+bool tf_trace_play(tf_trace_queue *queue, const tf_trace *trace, uint64_t now);
 /* A packet arrives at `now`, which never goes back. Returns when its last byte leaves, or TF_TRACE_FULL if more than
  * `limit` bytes would wait. An empty queue takes any packet. */
 uint64_t tf_trace_send(tf_trace_queue *queue, uint64_t now, size_t len, size_t limit);

@@ -51,7 +51,7 @@ typedef struct tf_mqtt_identity {
     tf_port_rates *rates;  /* for its ports, which must not outlive the login */
     int64_t expires_ms;    /* since 1970: when the connection must end; INT64_MAX: never */
     const char *listener;  /* to restore the login with; NULL unless the relay has named listeners */
-    uint32_t max_inflight; /* of its listener; 0: no limit */
+    uint32_t max_inflight; /* of its listener; 0: the default */
 } tf_mqtt_identity;
 
 /* The user of an identity, without the namespace that it may end with. */

@@ -213,7 +213,6 @@ static bool is_final(tf_slice code)
 static void take_ack(tf_mqtt_pull *pull, target *t, const tf_node_event *ack)
 {
     pull->counts.sent++;
-    t->inbox.retried = TF_REFUSAL_NONE;
     if (ack->cookie < t->retained_end) {
         tf_mqtt_ledger_note_commit(pull->ledger, tf_slice_str(t->name), ack->seq, ack->timestamp_ms);
     }

@@ -1,4 +1,4 @@
-/* An even key names a word of `settled`, and an odd one a topic of `outdated`. node/mqtt/README.md has the stored form. */
+/* An even key names a word of `settled`, and an odd one a topic of `outdated`. node/mqtt/FORMAT.md has the stored form. */
 #include "node/mqtt/bridge/receipts.h"
 
 #include "node/base/name.h"

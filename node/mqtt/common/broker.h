@@ -54,7 +54,7 @@ typedef struct tf_mqtt_limits {
     X(delivered, "delivered_total", "Messages sent to MQTT subscribers.")                                              \
     X(undeliverable, "undeliverable_total", "Stored messages with an invalid or misplaced topic or properties.")       \
     X(discarded, "discarded_total", "Messages not sent to an MQTT subscriber because of its limits.")                  \
-    X(missed, "missed_total", "Messages removed by retention before an MQTT session could read them.")                 \
+    X(missed, "missed_total", "Messages that an MQTT session lost to retention, a clean start or its expiry.")         \
     X(subscribes_refused, "subscribes_refused_total", "MQTT topic filters refused.")                                   \
     X(sessions_expired, "sessions_expired_total", "MQTT sessions that expired.")                                       \
     X(sessions_moved, "sessions_moved_total", "MQTT sessions taken over from another relay of the store.")             \
@@ -98,7 +98,8 @@ struct tf_mqtt_broker {
     size_t publishes;      /* in all queues */
     size_t misrouted;      /* those of them that were given their channel before the last reload */
     size_t storing;        /* those of QoS 0, which a shutdown waits for */
-    uint64_t silent_drops; /* publishes that refused = drop has discarded without telling the client */
+    uint64_t silent_drops; /* see drop_warning.h */
+    uint64_t flights;      /* in all outboxes */
     bool is_draining;
     tf_mqtt_limits limits;
     tf_mqtt_counters counters;

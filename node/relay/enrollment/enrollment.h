@@ -2,7 +2,7 @@
  * requests, and serves `twofold invite` and `twofold peer` on the admin socket.
  *
  * A route answers with lines of JSON. The last one is the result, which has "ok", and "warnings" or else "error" and
- * "message". */
+ * "message". It may have "hints", which are warnings for a person at a terminal, and not for a script. */
 #ifndef TF_NODE_RELAY_ENROLLMENT_ENROLLMENT_H
 #define TF_NODE_RELAY_ENROLLMENT_ENROLLMENT_H
 

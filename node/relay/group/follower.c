@@ -221,6 +221,16 @@ tf_group_list tf_group_follower_others(const tf_group_follower *f, const tf_conf
     return others;
 }
 
+const char *tf_group_follower_refusal(const tf_group_follower *f)
+{
+    const tf_peer *relay = find_relay(f);
+    if (relay == NULL || tf_peer_is_online(relay)) {
+        return NULL;
+    }
+    const tf_peer_failure *failure = tf_peer_last_failure(relay);
+    return failure->cause == TF_WAIT_REFUSED ? failure->text : NULL;
+}
+
 tf_group_state tf_group_follower_state(const tf_group_follower *f, char reason[TF_WHY_MAX])
 {
     const bool is_listed = applies(f, f->host->config);
@@ -239,6 +249,10 @@ tf_group_state tf_group_follower_state(const tf_group_follower *f, char reason[T
     const tf_peer *relay = find_relay(f);
     if (f->is_current && relay != NULL && tf_peer_is_online(relay)) {
         return TF_GROUP_CURRENT;
+    }
+    const char *refusal = tf_group_follower_refusal(f);
+    if (refusal != NULL) {
+        (void)tf_why(reason, "the relay refuses this node: %s", refusal);
     }
     return is_listed ? TF_GROUP_SAVED : TF_GROUP_WAITING;
 }

@@ -26,7 +26,9 @@ typedef enum tf_group_state {
     TF_GROUP_STATES
 } tf_group_state;
 
-/* Only for a node with a group. `reason` is empty unless it is stalled. */
+/* Why the relay refuses this node's connection, or NULL. This and the next are only for a node with a group. */
+const char *tf_group_follower_refusal(const tf_group_follower *f);
+/* `reason` is empty unless it is stalled or refused. */
 tf_group_state tf_group_follower_state(const tf_group_follower *f, char reason[TF_WHY_MAX]);
 
 #endif

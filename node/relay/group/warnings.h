@@ -7,7 +7,5 @@
 
 /* An array with a text for each. NULL: out of memory. */
 json_t *tf_group_warnings(const tf_front_host *host, const tf_group_follower *follower, const tf_lan *lan);
-/* Logs those that are not in `earlier`, which may be NULL. */
-void tf_group_log_new_warnings(tf_log *log, const json_t *warnings, const json_t *earlier);
 
 #endif

@@ -101,6 +101,7 @@ tf_store tf_disk_store_get(tf_disk_store *store)
         .damage_next = tf_catalog_damage_next,
         .find_damage = tf_disk_find_damage,
         .get_stats = disk_get_stats,
+        .get_totals = tf_catalog_get_totals,
         .get_space = disk_get_space,
         .test_room = tf_disk_test_room,
     };

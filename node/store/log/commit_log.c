@@ -147,6 +147,11 @@ size_t tf_commit_log_group_usual(const tf_commit_log *log)
     return (size_t)(log->config.segment_size - TF_LOG_SEGMENT_HEADER - TF_LOG_GROUP_HEADER);
 }
 
+bool tf_commit_log_fits(const tf_commit_log *log, size_t bytes)
+{
+    return log->offset + tf_log_group_span(bytes) <= log->current.size;
+}
+
 size_t tf_commit_log_group_max(const tf_commit_log *log)
 {
     size_t usual = tf_commit_log_group_usual(log);

@@ -73,6 +73,8 @@ uint64_t tf_commit_log_next_lsn(tf_commit_log *log);
  * segment file of its own size, which costs an allocation in the middle of the append. One record of TF_RECORD_MAX fits
  * the second with every segment_size. */
 size_t tf_commit_log_group_usual(const tf_commit_log *log);
+/* Whether a group of so many bytes, without labels, fits into the rest of the current segment. */
+bool tf_commit_log_fits(const tf_commit_log *log, size_t bytes);
 size_t tf_commit_log_group_max(const tf_commit_log *log);
 
 typedef struct tf_commit_group {

@@ -131,7 +131,7 @@ static bool change(tf_memory_store *memory, channel *c, const tf_store_op *op)
         c->deleted = op->kind == TF_STORE_DELETE;
         c->log.first = tf_gaps_rank(&state->gaps, state->first);
         c->log.keys_since_ms = c->deleted ? INT64_MAX : state->keys_since_ms;
-        c->listed->trimmed = state->appended - tf_memlog_bytes(&c->log);
+        tf_catalog_set_trimmed(&memory->catalog, c->listed, state->appended - tf_memlog_bytes(&c->log));
         tidy(memory, c, TIDY_OWN);
     }
     return true;
@@ -319,6 +319,7 @@ tf_store tf_memory_store_get(tf_memory_store *memory)
         .positions = tf_catalog_positions,
         .damage_next = tf_catalog_damage_next,
         .get_stats = memory_get_stats,
+        .get_totals = tf_catalog_get_totals,
         .test_room = memory_test_room,
     };
     return (tf_store){&table, memory};

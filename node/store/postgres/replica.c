@@ -106,12 +106,7 @@ static tf_err apply_channel(tf_pg_replica *replica, const change *c)
         tf_catalog_free_channel(catalog, known);
         return TF_OK;
     }
-    tf_slice name = known->state.name;
-    if (!known->is_table) {
-        catalog->messages += (c->state.head - c->state.first) - (known->state.head - known->state.first);
-    }
-    known->state = c->state;
-    known->state.name = name;
+    tf_catalog_replace_state(catalog, known, &c->state);
     return TF_OK;
 }
 

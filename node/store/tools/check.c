@@ -44,7 +44,7 @@ tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem,
     if (err == TF_ERR_USAGE) {
         return tf_why(why,
                       "%s is in use by a running relay; stop it first, or use `twofold backup`, which checks its copy. "
-                      "Stopping it ends logins through it: see \"Damaged store\" in operations.md",
+                      "Stopping it ends logins through it: see \"Damaged store\" in troubleshooting.md",
                       directory);
     }
     if (err != TF_OK) {

@@ -24,6 +24,7 @@ var (
 	sub      *twofold.Subscription
 	server   *twofold.Server
 	taken    []*twofold.Message
+	kept     *twofold.Pending
 	borrowed atomic.Pointer[twofold.Reference]
 	lent     atomic.Pointer[twofold.Object]
 )
@@ -79,6 +80,10 @@ func handle(ctx context.Context, call *twofold.Call) (twofold.Answer, error) {
 		runtime.Goexit()
 	case "crash":
 		panic("a bug")
+	case "await_end":
+		fmt.Println("waiting")
+		<-ctx.Done()
+		fmt.Println("context ended")
 	case "hang":
 		fmt.Println("hanging")
 		select {}
@@ -186,8 +191,12 @@ func run(tag, verb string, args []string) {
 	var words []any
 	switch verb {
 	case "connect":
+		if args[len(args)-1] == "plain" {
+			relay, err = twofold.Connect(ctx, args[0], options...)
+			break
+		}
 		relay, err = twofold.Connect(ctx, args[0], append(options,
-			twofold.OnState(func(state twofold.State) { fmt.Println("connected", state.Connected) }),
+			twofold.OnStateWithCode(func(state twofold.State, code string) { fmt.Println("connected", state.Connected, code) }),
 			twofold.OnRefusal(func(channel string, err *twofold.Error) { fmt.Println("refused", channel, err.Code) }))...)
 	case "publish":
 		pending := relay.PublishAsync(ctx, args[0], body(args[1]), options...)
@@ -213,7 +222,28 @@ func run(tag, verb string, args []string) {
 	case "confirm":
 		words = []any{taken[must(strconv.Atoi(args[0]))].Confirm() == nil}
 	case "unsubscribe":
-		err = sub.Close()
+		if len(args) > 0 {
+			err = sub.Shutdown(ctx)
+		} else {
+			err = sub.Close()
+		}
+	case "expiry":
+		words = []any{0}
+		if expires := taken[len(taken)-1].Expires; !expires.IsZero() {
+			words = []any{expires.UnixMilli()}
+		}
+	case "abandon":
+		relay.PublishAsync(ctx, args[0], body(args[1]))
+	case "keep":
+		kept = relay.PublishAsync(ctx, args[0], body(args[1]))
+	case "collect":
+		_, err = kept.Wait()
+	case "stream":
+		data := body(args[2])
+		for i := 0; i < must(strconv.Atoi(args[1])); i++ {
+			relay.PublishAsync(ctx, args[0], data, twofold.ID(fmt.Sprint("n", i)), twofold.WaitForRoom())
+			fmt.Println("queued", i)
+		}
 	case "flush":
 		err = relay.Flush(ctx)
 	case "close":

@@ -53,8 +53,8 @@ async function repeat(count, workers, work) {
 }
 
 const commands = {
-  async connect([uri], options) {
-    const onState = ({ connected }) => say("connected", connected);
+  async connect([uri, style], options) {
+    const onState = style === "plain" ? undefined : ({ connected, code }) => say("connected", connected, code);
     relay = await connect(uri, { ...options, onState, onRefusal: (channel, { code }) => say("refused", channel, code) });
   },
   async publish([channel, data], options) {
@@ -79,7 +79,16 @@ const commands = {
   },
   done: ([index]) => [taken[index].done()],
   confirm: ([index]) => [taken[index].confirm()],
-  unsubscribe: () => sub.close(),
+  unsubscribe: (_, options) => sub.close(options),
+  expiry: () => [taken.at(-1).expires?.getTime() ?? 0],
+  abandon: ([channel, data]) => void relay.publish(channel, body(data)).catch(() => {}),
+  async stream([channel, count, size]) {
+    const data = body(size);
+    const publish = (_, n) => relay.publish(channel, data, { id: `n${n}`, waitForRoom: true });
+    const started = Array.from({ length: count }, publish);
+    started.forEach((_, n) => say("queued", n));
+    await Promise.all(started);
+  },
   flush: () => relay.flush(),
   close: (_, options) => relay.close(options),
   serve: async ([name], options) => void (server = await relay.serve(name, handle, options)),

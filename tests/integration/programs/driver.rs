@@ -137,6 +137,7 @@ struct Driver {
     subs: Vec<Subscription>,
     server: Option<Server>,
     taken: Vec<Message>,
+    kept: Option<Pending<Ack>>,
 }
 
 impl Driver {
@@ -148,9 +149,10 @@ impl Driver {
 
     fn run(&mut self, verb: &str, args: &[&str]) -> Result<String> {
         match verb {
+            "connect" if args.contains(&"plain") => set(&RELAY, Relay::connect(args[0]).wait()?),
             "connect" => {
                 let options = options!(Options, args)
-                    .on_state(|state| println!("connected {}", state.connected))
+                    .on_state(|state| println!("connected {} {}", state.connected, state.code))
                     .on_refusal(|channel, error| println!("refused {channel} {}", error.code));
                 set(&RELAY, options.connect(args[0]).wait()?);
             }
@@ -172,7 +174,25 @@ impl Driver {
             }
             "done" => return Ok(self.taken[number(args[0])].done().to_string()),
             "confirm" => return Ok(self.taken[number(args[0])].confirm().to_string()),
-            "unsubscribe" => self.subs.last().unwrap().close().wait()?,
+            "unsubscribe" if args.is_empty() => self.subs.last().unwrap().close().wait()?,
+            "unsubscribe" => self.subs.last().unwrap().close_within(ms(args[0])).wait()?,
+            "expiry" => {
+                let expires = self.taken.last().unwrap().expires.unwrap_or(UNIX_EPOCH);
+                let since_1970 = expires.duration_since(UNIX_EPOCH).unwrap();
+                return Ok(since_1970.as_millis().to_string());
+            }
+            "abandon" => drop(get(&RELAY).publish(args[0], body(args[1]))),
+            "keep" => self.kept = Some(get(&RELAY).publish(args[0], body(args[1]))),
+            "collect" => drop(self.kept.take().unwrap().wait()?),
+            "stream" => {
+                for n in 0..number(args[1]) {
+                    let options = Publish::new().id(format!("n{n}"));
+                    get(&RELAY)
+                        .enqueue(args[0], body(args[2]), options)
+                        .wait()?;
+                    println!("queued {n}");
+                }
+            }
             "flush" => get(&RELAY).flush().wait()?,
             "close" if args.is_empty() => get(&RELAY).close().wait()?,
             "close" => get(&RELAY).close_within(ms(args[0])).wait()?,

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+UNFINISHED = "unfinished"  # this file marks an installation that has failed or was interrupted
 FILES = ("package.json", "package-lock.json")
 NODE_LEAST = (20, 9)
 HANG = 600  # seconds for npm; ends what hangs
@@ -25,6 +26,8 @@ def node_version(node):
 
 
 def contents(folder):
+    if os.path.exists(os.path.join(folder, UNFINISHED)):
+        return None
     try:
         return [open(os.path.join(folder, name), encoding="utf-8").read() for name in FILES]
     except OSError:
@@ -36,6 +39,7 @@ def npm_ci(folder, options, source=HERE):
     if npm is None:
         raise Missing("npm is not installed")
     os.makedirs(folder, exist_ok=True)
+    open(os.path.join(folder, UNFINISHED), "wb").close()
     for name in FILES:
         shutil.copy(os.path.join(source, name), folder)
     command = [npm, "ci", "--ignore-scripts", "--legacy-peer-deps", "--no-audit", "--no-fund", "--fetch-retries=1"]
@@ -45,8 +49,8 @@ def npm_ci(folder, options, source=HERE):
     except subprocess.TimeoutExpired:
         raise Missing(f"npm did not end within {HANG} s") from None
     if run.returncode == 0:
+        os.remove(os.path.join(folder, UNFINISHED))
         return
-    os.remove(os.path.join(folder, FILES[1]))  # so that the next run does not take it for installed
     errors = [line for line in run.stderr.splitlines() if re.match(r"npm (error|ERR!)", line)]
     if any(word in run.stderr for word in ("EINTEGRITY", "EUSAGE")):
         raise RuntimeError("npm ci: " + " | ".join(errors))

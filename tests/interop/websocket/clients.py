@@ -62,9 +62,9 @@ def run(world, *command):
 
 def example(world, language, name, port=0):
     """Writes a program of the manual to a file."""
-    code = {"python": manual.block("websocket.md", "import websockets"),
-            "js": manual.block("proto/WEBSOCKET.md", 'from "phoenix"'),
-            "haproxy": manual.block("websocket.md", "option httpchk")}[language]
+    code = {"python": manual.block("import websockets"),
+            "js": manual.block('from "phoenix"'),
+            "haproxy": manual.block("option httpchk")}[language]
     return world.write(name, code.replace("7480", str(port)))
 
 

@@ -43,6 +43,15 @@ static bool has_had_key(const vehicle *v, const char *id)
     return has_had;
 }
 
+/* The run that began at the time of the last shutdown has stored and sent the message, to a depot with the right time. */
+static bool must_be_corrected(const fleet *f, const message *m)
+{
+    const machine *from = &f->vehicles[m->vehicle].machine;
+    const bool is_of_that_run = from->started_at == from->resumed_at && m->sent_at >= from->started_at;
+    const circumstances excuses = BIT(DEPOT_CLOCK_WAS_AHEAD) | BIT(DEPOT_CLOCK_WAS_BEHIND) | BIT(CLOCK_WAS_AHEAD);
+    return from->resumed_at != 0 && is_of_that_run && (fleet_circumstances(f, m->name) & excuses) == 0;
+}
+
 static void check_at_depot(reading *r, message *m, const tf_event *event)
 {
     char channel[64];
@@ -55,8 +64,10 @@ static void check_at_depot(reading *r, message *m, const tf_event *event)
         report(f, UNAUTHORIZED, BIT(AT_DEPOT), m);
     }
     const int64_t time_ms = (int64_t)tf_event_number(event, "source_time") - SIM_EPOCH_MS;
-    if (m->stored_in == 0 && m->acked_at != 0 && !m->had_wrong_clock && !IS_RETAINED(m->stream) &&
-        (time_ms < (int64_t)(m->sent_at / TF_MS) - 1000 || time_ms > (int64_t)(m->acked_at / TF_MS) + 1000)) {
+    const bool has_right_time = !m->had_wrong_clock || must_be_corrected(f, m);
+    const int64_t slack_ms = m->had_wrong_clock ? 5000 : 1000; /* the depot's time comes over a slow link */
+    if (m->stored_in == 0 && m->acked_at != 0 && has_right_time && !IS_RETAINED(m->stream) &&
+        (time_ms < (int64_t)(m->sent_at / TF_MS) - slack_ms || time_ms > (int64_t)(m->acked_at / TF_MS) + slack_ms)) {
         report(f, WRONG_TIME, BIT(AT_DEPOT), m);
     }
     if (streams[m->stream].channel == DATA && m->name == f->shift.focus->name &&
@@ -301,6 +312,7 @@ void audit(fleet *f)
     readers_catch_up(f->readers);
     billing_catch_up(f->billing);
     read_store(f, &f->depots[f->audits % f->depot_count].shell, NULL);
+    readers_lose_database(f->readers);
     for (EACH_VEHICLE(v, f)) {
         read_store(f, &v->shell, v);
     }

@@ -121,6 +121,9 @@ void files_write_vehicle(const vehicle *v)
     if (HAS(setup, SHARED_CARDS)) {
         set(&out, "topic \"video/#\"", "channel = up/video");
     }
+    if (v->fleet->plan->has_readers) { /* a rename turns it into a typo */
+        set(&out, "store", "keep_for = fleet");
+    }
     if (v->fleet->is_renamed[v->name]) {
         splice_text(&out, find_section(&out, "bridge \"fleet\"") - strlen("fleet\"]"), strlen("fleet"), "depot");
     }
@@ -193,6 +196,12 @@ void files_write_depot(const depot *d)
         set(&out, "channel \"cars/{peer}/*\"", "max_count = %u", READ_KEPT);
         set(&out, "mqtt", "max_queued = 1"); /* or copies would hide a deletion from the sessions */
         set(&out, "mqtt", "session_expiry = 3650d");
+        set(&out, "store", "keep_for = billing, absent");
+    }
+    if (f->archive != NULL) {
+        set(&out, "store", "max_size = %u", ARCHIVE_LIMIT);
+        set(&out, "store", "keep_for = archive");
+        add(&out, "channel \"bulk/*\"", "read = group:ops\nwrite = group:ops\nkeep_unread = yes");
     }
     if (HAS(f->shift.active, MAY_NOT_WRITE)) {
         close_channels(&out, f->shift.focus->name, "*");

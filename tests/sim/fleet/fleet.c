@@ -296,6 +296,7 @@ uint64_t fleet_free(fleet *f)
     const uint64_t trace = world_end();
     database_end_journal();
     billing_free(f->billing);
+    free(f->archive);
     free(f->ledger.messages);
     free(f->vehicles);
     free(f);

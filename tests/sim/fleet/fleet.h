@@ -13,10 +13,12 @@
 #define SHORT_QUEUE 50u                       /* max_count with SHORT_QUEUES */
 #define DEPOT_SHARE (32u * KIB)               /* max_bytes with SMALL_DEPOT */
 #define READ_KEPT 10u                         /* the depot's max_count with --readers */
+#define ARCHIVE_LIMIT (16384u * KIB)          /* its max_size at the end of such a life */
 #define LOCAL_SHARE (256u * KIB)              /* max_bytes with SMALL_MQTT */
 #define MQTT_AGE (7 * DAY)                    /* the default max_age of channels that MQTT publishes to */
 #define PROMPT (3 * TF_SECOND)                /* a message's delay on fast links, including a failover between routes */
 
+typedef struct archive archive;
 typedef struct billing billing;
 typedef struct fleet fleet;
 typedef struct readers readers;
@@ -94,6 +96,7 @@ struct fleet {
     device broker;
     billing *billing;  /* NULL in a life without a restore or --readers */
     readers *readers;  /* NULL without --readers */
+    archive *archive;  /* NULL until archive_run */
     vehicle *vehicles; /* VEHICLES_MAX */
     unsigned vehicle_count;
     unsigned stores;
@@ -211,16 +214,24 @@ void billing_check_row(const billing *b, const tf_event *event, uint32_t number)
 /* After the world has ended. */
 void billing_free(billing *b);
 
-/* readers.c: absent and forgotten readers at the depot. All but the first accept NULL. */
+/* readers.c: absent and forgotten readers at the depot. Their `r` may be NULL. */
 /* They subscribe and leave. Call it before the first vehicle exists. */
 readers *readers_new(fleet *f);
 /* The absent ones return one after the other, and leave again. */
 void readers_catch_up(readers *r);
 /* For a message that the depot lacks. True: its limit has deleted the message after all readers had it. */
 bool readers_have_had(const readers *r, const message *m);
+/* After an audit, the absent session may lose its database. The operator then rewinds it. */
+void readers_lose_database(readers *r);
 /* Releases the forgotten ones as the status says, and checks that the limit applies again. */
 void readers_release(readers *r);
 void readers_free(readers *r);
+/* These two do what the commands do. A rewind goes to the first message, and returns its count. */
+void readers_repeat_until_gone(machine *m, const char *request);
+uint64_t readers_rewind(machine *m, const char *pattern, const char *name);
+
+/* archive.c: a depot at its max_size. Call it last. The fleet frees its state. */
+void archive_run(fleet *f);
 
 /* room.c: the other program on SHARED_CARDS, and the checks of what the relay beside it accepts */
 void room_tick(fleet *f);

@@ -142,6 +142,17 @@ static void tick_clone(fleet *f)
 
 /* -- clocks -------------------------------------------------------------------------------------------------------- */
 
+/* A board without a clock battery boots at the time of its last shutdown. */
+static void resume_clock(fleet *f, machine *m)
+{
+    const tf_time pause = 70 * TF_SECOND; /* a shorter lag is not corrected */
+    const bool was_right = m->clock_set_at == 0;
+    machine_restart(m, DISK_CRASH, pause);
+    f->shift.so_far |= BIT(RESTART);
+    machine_set_clock_error(m, -(int64_t)(pause / TF_MS));
+    m->resumed_at = was_right ? world_now() + pause : 0;
+}
+
 /* The clock steps while the relay runs, or across a reboot. */
 static void set_clock(fleet *f, circumstance kind, bool is_wrong)
 {
@@ -150,6 +161,11 @@ static void set_clock(fleet *f, circumstance kind, bool is_wrong)
     const bool is_ahead = kind == CLOCK_AHEAD || kind == DEPOT_CLOCK_AHEAD;
     const unsigned variant = variant_of(f, kind);
     machine *m = subject_of(f, kind);
+    if (is_wrong && kind == CLOCK_BEHIND && (variant & 8) != 0) {
+        resume_clock(f, m);
+        f->history[f->shift.focus->name] |= BIT(CLOCK_WAS_BEHIND);
+        return;
+    }
     if ((variant & (is_wrong ? 2 : 4)) != 0) {
         machine_restart(m, DISK_CRASH, TF_SECOND);
         f->shift.so_far |= HAS(OF_ONE_VEHICLE, kind) ? BIT(RESTART) : BIT(DEPOT_RESTART);

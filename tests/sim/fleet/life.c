@@ -291,5 +291,8 @@ uint64_t life_run(const plan *p)
         settle(f);
     }
     readers_release(f->readers);
+    if (p->has_readers) {
+        archive_run(f);
+    }
     return fleet_free(f);
 }

@@ -245,6 +245,9 @@ void machine_delete_key(machine *m)
 
 void machine_set_clock_error(machine *m, int64_t error_ms)
 {
+    if (error_ms != 0) {
+        m->resumed_at = 0;
+    }
     m->clock_error_ms = error_ms;
     m->clock_set_at = world_now();
     sim_host_set_clock_offset(m->process.host, error_ms);

@@ -50,6 +50,7 @@ struct machine {
     tf_time start_at;
     int64_t clock_error_ms;
     tf_time clock_set_at;
+    tf_time resumed_at; /* of a boot at the time of the last shutdown, if that was its first wrong clock */
     tf_time started_at;
     int admin; /* the socket of a request; -1: none */
     struct evbuffer *reply;

@@ -120,6 +120,43 @@ bool readers_have_had(const readers *r, const message *m)
     return false;
 }
 
+/* -- rewinds ------------------------------------------------------------------------------------------------------- */
+
+uint64_t readers_rewind(machine *m, const char *pattern, const char *name)
+{
+    char request[256];
+    FORMAT(request, "POST /api/v1/unread/rewind?pattern=%s&name=%s&from_ms=0", pattern, name);
+    json_t *reply = machine_ask(m, request);
+    FORMAT(request, "POST /api/v1/unread/rewind?job=%.0f", json_number_value(json_object_get(reply, "job")));
+    while (json_is_false(json_object_get(reply, "done"))) {
+        json_decref(reply);
+        world_run(100 * TF_MS);
+        reply = machine_ask(m, request);
+    }
+    if (!json_is_true(json_object_get(reply, "done"))) {
+        found(NOT_CONVERGED, BIT(AT_DEPOT), "the rewind of %s has failed: %s", name, json_dumps(reply, JSON_COMPACT));
+    }
+    const uint64_t count = (uint64_t)json_number_value(json_object_get(reply, "messages"));
+    json_decref(reply);
+    return count;
+}
+
+/* It must then get again all that the audit has found, before any of that is deleted. */
+void readers_lose_database(readers *r)
+{
+    if (r == NULL || world_draw(2) == 0) {
+        return;
+    }
+    fleet *f = r->fleet;
+    for (uint32_t number = 1; number <= f->ledger.last; number++) {
+        const message *m = &f->ledger.messages[number];
+        if (m->stored_in == f->audits && !IS_RETAINED(m->stream)) {
+            r->has_received[number] = false;
+        }
+    }
+    (void)readers_rewind(&f->depots[0].machine, "cars/*", "absent");
+}
+
 /* -- the release --------------------------------------------------------------------------------------------------- */
 
 static const char *find_command(const readers *r, const json_t *status, const char *name)
@@ -136,8 +173,7 @@ static const char *find_command(const readers *r, const json_t *status, const ch
     return "";
 }
 
-/* As the command does. */
-static void repeat_until_gone(machine *m, const char *request)
+void readers_repeat_until_gone(machine *m, const char *request)
 {
     bool is_found = true;
     for (unsigned tries = 0; is_found; tries++) {
@@ -157,11 +193,11 @@ static void release_forgotten(const readers *r, machine *m)
     REQUIRE(sscanf(find_command(r, status, "session \"forgotten\""),
                    "twofold channel forget-session --data '%*[^']' %63s", id) == 1);
     FORMAT(request, "POST /api/v1/unread/forget-session?id=%s", id);
-    repeat_until_gone(m, request);
+    readers_repeat_until_gone(m, request);
     REQUIRE(sscanf(find_command(r, status, "cursor \"forgotten\""),
                    "twofold channel forget-cursor --data '%*[^']' --owner %63s", id) == 1);
     FORMAT(request, "POST /api/v1/unread/forget-cursor?owner=%s&pattern=" FORGOTTEN_PATTERN, id);
-    repeat_until_gone(m, request);
+    readers_repeat_until_gone(m, request);
     json_decref(status);
 }
 

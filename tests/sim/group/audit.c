@@ -120,10 +120,11 @@ static void on_stored(void *ctx, const tf_event *event)
     uint32_t number = 0;
     size_t len = 0;
     const void *body = tf_event_bytes(event, "body", &len);
-    REQUIRE(len == sizeof(number));
-    memcpy(&number, body, len);
+    REQUIRE(len >= sizeof(number));
+    memcpy(&number, body, sizeof(number));
     REQUIRE(number < g->message_count);
     message *sent = &g->messages[number];
+    REQUIRE(len == sent->size);
     const char *channel = tf_event_text(event, "channel");
     const bool is_source = strcmp(channel, "all/chat") == 0 || strncmp(channel, "to/", strlen("to/")) == 0;
     char kept[LABEL_LEN];

@@ -39,10 +39,11 @@ typedef struct member {
     removal removals[MEMBERS_MAX];
 } member;
 
-/* Its body is its index. */
+/* Its body begins with its index. */
 typedef struct message {
     const member *writer;
     unsigned to; /* a name, or EVERYONE */
+    size_t size;
     tf_time sent_at;
     tf_time settled_at; /* the end of the round in which a current member had it; 0: none yet */
     bool is_stored[MEMBERS_MAX];
@@ -73,6 +74,8 @@ void group_set_asleep(const member *m, bool is_asleep);
 void writer_init(member *m);
 void writer_clear(member *m);
 void writer_publish(member *m, unsigned to);
+/* Enough large messages for a second source to leap over them. */
+void writer_publish_file(member *m, unsigned to);
 
 /* audit.c */
 void audit_log(void *ctx, const char *line);

@@ -5,9 +5,10 @@
 #include "tests/sim/seeds.h"
 
 #define ROUNDS 2u
-#define INCIDENTS 8u /* in a round */
-#define BURST 6u     /* messages before each incident, so that it meets some in flight */
-#define NAPS 3u      /* after the rounds */
+#define INCIDENTS 8u  /* in a round */
+#define BURST 6u      /* messages before each incident, so that it meets some in flight */
+#define NAPS 3u       /* after the rounds */
+#define LEAP_MS 2000u /* an incident within this time can meet each step of a leap */
 
 enum { PARTITION, HEAL, RESTART_MEMBER, RESTART_RELAY, RETIRE, SLEEP, INCIDENT_KINDS };
 enum { REMOVE, REMOVE_AND_INVITE, REPLACE, LOSE_AND_REPLACE, RETIREMENT_KINDS };
@@ -82,7 +83,13 @@ static void run_round(group *g)
 {
     /* From within a handshake to beyond a session's timeout. */
     static const unsigned pauses_ms[] = {100, 1000, 3000, 10000, 20000, 200000};
+    const unsigned file_at = g->keepers > 0 ? world_draw(INCIDENTS) : INCIDENTS;
     for (unsigned i = 0; i < INCIDENTS; i++) {
+        if (i == file_at) {
+            member *m = draw_member(g);
+            writer_publish_file(m, world_draw(2) == 0 ? EVERYONE : world_draw(NAMES));
+            world_run(world_draw(LEAP_MS) * TF_MS);
+        }
         for (unsigned k = 0; k < BURST; k++) {
             member *m = draw_member(g);
             writer_publish(m, world_draw(2) == 0 ? EVERYONE : world_draw(NAMES));
@@ -135,6 +142,7 @@ static void run_handover(group *g)
     }
     g->keeps_sessions = false;
     group_set_asleep(reader, true);
+    writer_publish_file(writer, world_draw(2) == 0 ? EVERYONE : reader->name);
     writer_publish(writer, EVERYONE);
     writer_publish(writer, reader->name);
     audit_handover(writer);
@@ -143,6 +151,12 @@ static void run_handover(group *g)
     group_set_asleep(reader, false);
     audit_delivery(writer, reader);
     group_set_asleep(writer, false);
+    writer_publish(writer, EVERYONE);
+    writer_publish(writer, reader->name);
+    world_run(world_draw(LEAP_MS) * TF_MS);
+    if (world_draw(2) == 0) {
+        restart(&draw_member(g)->machine);
+    }
     audit_round(g);
 }
 

@@ -1,6 +1,11 @@
 /* A member's local publisher. It outlives restarts of the machine, and retries each message until the ack. */
+#include <stdlib.h>
+
 #include "node/runtime/inspect.h"
 #include "tests/sim/group/group.h"
+
+#define PART_BYTES 135000u /* two of them start a leap */
+#define PARTS_LEAST 3u
 
 static void run(void *ctx)
 {
@@ -45,7 +50,7 @@ static void open_client(member *m)
     REQUIRE(tf_node_add_peer(m->client, uri, TF_OPTIONS("routes", "stream"), &m->local) == TF_OK);
 }
 
-void writer_publish(member *m, unsigned to)
+static void publish(member *m, unsigned to, size_t size)
 {
     char channel[LABEL_LEN] = "all/chat";
     if (m->machine.relay == NULL || to == m->name) {
@@ -60,8 +65,23 @@ void writer_publish(member *m, unsigned to)
     }
     const uint32_t number = m->group->message_count++;
     REQUIRE(number < MESSAGES_MAX);
-    m->group->messages[number] = (message){.writer = m, .to = to, .sent_at = world_now()};
+    m->group->messages[number] = (message){.writer = m, .to = to, .size = size, .sent_at = world_now()};
     world_log("%s publishes %u to %s", m->machine.label, number, channel);
-    REQUIRE(tf_peer_send(m->local, channel, &number, sizeof(number), NULL, number) == TF_OK);
+    void *body = world_alloc(size);
+    memcpy(body, &number, sizeof(number));
+    REQUIRE(tf_peer_send(m->local, channel, body, size, NULL, number) == TF_OK);
+    free(body);
     sim_host_wake_at(m->writer.host, world_now());
+}
+
+void writer_publish(member *m, unsigned to)
+{
+    publish(m, to, sizeof(uint32_t));
+}
+
+void writer_publish_file(member *m, unsigned to)
+{
+    for (unsigned parts = PARTS_LEAST + world_draw(4); parts > 0; parts--) {
+        publish(m, to, PART_BYTES);
+    }
 }

@@ -1,0 +1,12 @@
+"""Release 0.6's own tests of the commands and libraries pass with this build (tests/compat/README.md)."""
+# sanitizers only in: all
+# takes long
+import lib
+import released_tests
+import releases
+
+SCRIPTS = """test_channel test_check test_cli test_config test_durable test_patterns test_remote
+    test_blocking test_library_programs test_python""".split()
+EXCLUSIONS = {}
+
+lib.main(released_tests.define(releases.RELEASE_0_6, "integration", SCRIPTS, EXCLUSIONS))

@@ -1,0 +1,14 @@
+"""Release 0.6's own MQTT and WebSocket tests pass with this build (tests/compat/README.md)."""
+# sanitizers only in: all
+# takes long
+import websocket  # noqa: F401
+
+import lib
+import released_tests
+import releases
+
+SCRIPTS = """test_mqtt_access test_mqtt_connect test_mqtt_publish test_mqtt_retained test_mqtt_sessions
+    test_websocket_access test_websocket_frames test_websocket_tokens""".split()
+EXCLUSIONS = {}
+
+lib.main(released_tests.define(releases.RELEASE_0_6, "interop", SCRIPTS, EXCLUSIONS))
