@@ -13,6 +13,7 @@ struct tf_hub_changes {
     tf_list gathered; /* those that wait for the next group */
     size_t count;     /* this and the next: gathered, or with the store */
     uint64_t bytes;
+    uint64_t finished_bytes;
 };
 
 bool tf_hub_pending_init(tf_hub *hub)
@@ -38,6 +39,11 @@ size_t tf_hub_committing(const tf_hub *hub)
 uint64_t tf_hub_committing_bytes(const tf_hub *hub)
 {
     return hub->changes->bytes;
+}
+
+uint64_t tf_hub_finished_bytes(const tf_hub *hub)
+{
+    return hub->changes->finished_bytes;
 }
 
 tf_slice tf_hub_pending_client_id(const tf_pending *pending)
@@ -256,6 +262,7 @@ void tf_hub_pending_free(tf_hub *hub, tf_pending *pending)
     if (pending->counted) {
         hub->changes->count--;
         hub->changes->bytes -= weight(pending);
+        hub->changes->finished_bytes += weight(pending);
         pending->channel->committing_bytes -= weight(pending);
     }
     if (pending->is_deferred) {

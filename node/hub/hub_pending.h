@@ -68,6 +68,8 @@ tf_list *tf_hub_gathered(const tf_hub *hub);
 /* Of the changes that have gathered or are with the store. */
 size_t tf_hub_committing(const tf_hub *hub);
 uint64_t tf_hub_committing_bytes(const tf_hub *hub);
+/* Of all changes that the store has committed or refused since the start. */
+uint64_t tf_hub_finished_bytes(const tf_hub *hub);
 
 /* Takes a new op with room for `bytes` of text; first is filled for the port (NULL: nobody asked). NULL: no memory. */
 tf_pending *tf_hub_pending_new(tf_hub *hub, tf_port *port, tf_store_op_kind kind, tf_channel *channel, size_t bytes);

@@ -49,8 +49,7 @@ def check_full_depot(depot, backend, car, reader):
     # The refusals begin while the last messages are still being committed, which the status does not count yet.
     store = lib.until(lambda: depot.wait_full(reader)["store"], lambda store: store["free_bytes"] < 3 * MIB)
     assert store["max_size"] == 16 * MIB, store
-    # The limit is approximate: sends pass until the survey of what can be deleted has ended.
-    assert 12 * MIB < depot.info()["bytes"] < 20 * MIB
+    assert 12 * MIB < depot.info()["bytes"] <= 16 * MIB
     depot.check_alarms_pass(car)
     depot.lose_home()
     backend.start().check()

@@ -438,6 +438,60 @@ START_TEST(refusals_of_a_confirm_before_the_end_is_told_are_not_for_good)
 }
 END_TEST
 
+/* A body of raw_send_numbered has three bytes, so this fits two. */
+#define ROOM_FOR_TWO 8u
+
+/* Sends two messages, which the watcher of the space has not measured yet. */
+static void begin_burst(setup *s, const tf_shortage *shortage, bool is_committed)
+{
+    begin(s);
+    tf_hub_watch_shortage(s->node->hub, shortage);
+    s->node->stub.hold = !is_committed;
+    (void)raw_send_numbered(s->raw, 1);
+    (void)raw_send_numbered(s->raw, 2);
+    raw_settle(s->raw);
+}
+
+static const char *outcome_of_third(setup *s)
+{
+    const tf_local third = raw_send_numbered(s->raw, 3);
+    raw_settle(s->raw);
+    if (s->node->stub.hold) {
+        stub_let_go(&s->node->stub);
+        raw_settle(s->raw);
+    }
+    return raw_outcome(s->raw, third);
+}
+
+START_TEST(burst_waits_at_max_size_until_the_space_is_measured)
+{
+    static setup s;
+    for (int is_committed = 0; is_committed <= 1; is_committed++) {
+        tf_shortage shortage = {.reason = "", .limit = {.size = 1000, .free = ROOM_FOR_TWO}};
+        begin_burst(&s, &shortage, is_committed);
+        ck_assert_str_eq(outcome_of_third(&s), "overloaded");
+        ck_assert_uint_eq(store_head(s.node, "room"), 2);
+        shortage.finished = tf_hub_load_of(s.node->hub).finished_bytes; /* and a trim has made the same room again */
+        ck_assert_str_eq(outcome_of_third(&s), "acked");
+        end(&s);
+    }
+}
+END_TEST
+
+START_TEST(large_channel_cannot_use_its_room_twice_under_max_size)
+{
+    static setup s;
+    for (int is_committed = 0; is_committed <= 1; is_committed++) {
+        const tf_shortage shortage = {
+            .headroom = 1, .room = ROOM_FOR_TWO, .copies = 1, .reason = "", .limit.size = 1000};
+        begin_burst(&s, &shortage, is_committed);
+        ck_assert_str_eq(outcome_of_third(&s), "store_full");
+        ck_assert_uint_eq(store_head(s.node, "room"), 2);
+        end(&s);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -454,6 +508,8 @@ int main(void)
         refusals_leave_no_work,
         refusals_of_a_hub_that_cannot_be,
         refusals_of_a_confirm_before_the_end_is_told_are_not_for_good,
+        burst_waits_at_max_size_until_the_space_is_measured,
+        large_channel_cannot_use_its_room_twice_under_max_size,
         NULL,
     };
     return tf_test_run("node/hub refusals", tests);
