@@ -204,6 +204,8 @@ def keys_of_deleted_messages_count(world, server):
 
     depot = Depot(world, server, kind="")
     world.pub(depot.depot.uri, "all", key="alice", stdin=lines(5000, 1)).ends(lib.OK)
+    depot.depot.stop()  # a disk store's estimate changes once its index has the keys
+    depot.depot.start()
     depot.operate("channel", "trim", depot.depot.uri, "all", "--before", "5001")
     assert depot.info("all")["keys"] == 5000
     lib.until(lambda: free() == 16 * MIB - depot.info("all")["key_bytes"])
