@@ -1,4 +1,5 @@
 /* How a bridge sends to a broker that has a quota or refuses messages, in virtual time. */
+#include "node/base/backoff.h"
 #include "node/lab/sim/support.h"
 #include "node/mqtt/bridge/outflow.h"
 #include "tests/support/check_main.h"
@@ -342,6 +343,144 @@ START_TEST(outflow_sets_nothing_aside_while_everything_is_refused)
 }
 END_TEST
 
+/* -- a broker that closes the connection at each refusal ----------------------------------------------------------- */
+
+#define CLOSER_QUEUES 20u
+#define CLOSER_BACKLOG 100u /* of each queue, in one topic */
+#define CLOSER_IN_FLIGHT 20u
+#define CLOSER_ROUND_TRIP (20 * TF_MS)
+
+typedef struct closer {
+    tf_mqtt_version version; /* in version 5, a refusal precedes the close */
+    unsigned queue_count;
+    uint8_t refused; /* so many messages at the start of each queue */
+    tf_mqtt_outflow *outflow;
+    tf_mqtt_queue queues[CLOSER_QUEUES];
+    tf_backoff backoff;
+    tf_time now;
+    tf_time judged_at;
+    tf_time exposed; /* a right that had returned in this time would have let a later message arrive first */
+    unsigned aside;
+} closer;
+
+/* The pause is the mean of the bridge's backoff on a connection that keeps ending. */
+static void closer_dial(closer *c)
+{
+    const tf_mqtt_terms terms = {.version = c->version,
+                                 .max_qos = 1,
+                                 .max_in_flight = CLOSER_IN_FLIGHT,
+                                 .max_packet = UINT32_MAX,
+                                 .round_trip = CLOSER_ROUND_TRIP};
+    c->now += tf_mqtt_outflow_is_searching(c->outflow) ? 0 : TF_BACKOFF_FLAPPING / 2;
+    c->now += tf_backoff_until_allowed(&c->backoff, c->now);
+    tf_backoff_dial(&c->backoff, c->now);
+    c->now += 2 * CLOSER_ROUND_TRIP;
+    tf_mqtt_outflow_connect(c->outflow, &terms);
+}
+
+/* False: the broker has closed the connection. */
+static bool closer_judge(closer *c, const tf_mqtt_packet *publish)
+{
+    const uint8_t place = publish->payload.data[0];
+    const bool is_taken = place >= c->refused;
+    const tf_mqtt_packet ack = {
+        .type = TF_MQTT_PUBACK, .id = publish->id, .reason = is_taken ? TF_MQTT_SUCCESS : TF_MQTT_NOT_AUTHORIZED};
+    c->exposed += place > 0 ? c->now - c->judged_at : 0;
+    c->judged_at = c->now;
+    if (is_taken || c->version == TF_MQTT_V5) {
+        (void)tf_mqtt_outflow_answer(c->outflow, c->now, &ack);
+    }
+    return is_taken;
+}
+
+static void closer_step(closer *c)
+{
+    tf_mqtt_packet sent[CLOSER_IN_FLIGHT];
+    size_t count = 0;
+    while (count < CLOSER_IN_FLIGHT && tf_mqtt_outflow_next(c->outflow, c->now, 0, &sent[count])) {
+        count++;
+    }
+    c->now = count > 0 ? c->now + CLOSER_ROUND_TRIP : tf_mqtt_outflow_deadline(c->outflow, c->now);
+    size_t taken = 0;
+    while (taken < count && closer_judge(c, &sent[taken])) {
+        taken++;
+    }
+    if (taken < count) {
+        tf_mqtt_outflow_disconnect(c->outflow, c->now, &(tf_mqtt_cause){0});
+        closer_dial(c);
+    }
+    for (; tf_mqtt_outflow_next_aside(c->outflow, NULL) != NULL; c->aside++) {
+        tf_mqtt_outflow_finish_aside(c->outflow);
+    }
+}
+
+/* Ends after ten minutes, or when nothing waits. */
+static void closer_run(closer *c)
+{
+    c->outflow = tf_mqtt_outflow_new(tf_test_mem());
+    tf_mqtt_outflow_configure(c->outflow, &(tf_mqtt_outflow_config){.sets_aside = true});
+    for (unsigned i = 0; i < c->queue_count; i++) {
+        const char topic = (char)('a' + i);
+        tf_mqtt_queue_add(c->outflow, &c->queues[i]);
+        for (uint8_t place = 0; place < CLOSER_BACKLOG; place++) {
+            const tf_mqtt_outgoing message = {
+                .seq = place + 1u, .qos = 1, .topic = tf_slice_of(&topic, 1), .payload = {&place, 1}};
+            ck_assert_int_eq(tf_mqtt_queue_put(c->outflow, &c->queues[i], &message), TF_OK);
+        }
+    }
+    closer_dial(c);
+    while (c->now < TEN_MINUTES) {
+        closer_step(c);
+    }
+    for (unsigned i = 0; i < c->queue_count; i++) {
+        tf_mqtt_queue_remove(c->outflow, &c->queues[i]);
+    }
+    tf_mqtt_outflow_free(c->outflow);
+}
+
+/* Many queues use up the dials, so that each connection waits a second for its turn. */
+static const struct {
+    unsigned queue_count;
+    tf_time exposed_most; /* in ten minutes */
+    tf_time passes_within;
+} closer_cases[] = {{1, 6 * TF_SECOND, 10 * TF_SECOND},
+                    {3, 20 * TF_SECOND, 15 * TF_SECOND},
+                    {CLOSER_QUEUES, 90 * TF_SECOND, 80 * TF_SECOND}};
+
+START_TEST(outflow_seldom_lets_a_message_overtake_when_a_closing_broker_restores_a_right)
+{
+    for (size_t i = 0; i < sizeof(closer_cases) / sizeof(closer_cases[0]); i++) {
+        for (tf_mqtt_version version = TF_MQTT_V311; version <= TF_MQTT_V5; version++) {
+            closer c = {.version = version, .queue_count = closer_cases[i].queue_count, .refused = CLOSER_BACKLOG};
+            closer_run(&c);
+            ck_assert_uint_le(c.exposed, closer_cases[i].exposed_most);
+            ck_assert_uint_eq(c.aside, 0);
+        }
+    }
+}
+END_TEST
+
+START_TEST(outflow_passes_a_refused_message_in_each_queue_at_a_closing_broker)
+{
+    for (size_t i = 0; i < sizeof(closer_cases) / sizeof(closer_cases[0]); i++) {
+        for (tf_mqtt_version version = TF_MQTT_V311; version <= TF_MQTT_V5; version++) {
+            closer c = {.version = version, .queue_count = closer_cases[i].queue_count, .refused = 1};
+            closer_run(&c);
+            ck_assert_uint_eq(c.aside, c.queue_count);
+            ck_assert_uint_le(c.judged_at, closer_cases[i].passes_within);
+        }
+    }
+}
+END_TEST
+
+START_TEST(outflow_passes_a_run_of_refused_messages_within_their_topic_at_a_closing_broker)
+{
+    closer c = {.version = TF_MQTT_V5, .queue_count = 1, .refused = 10};
+    closer_run(&c);
+    ck_assert_uint_eq(c.aside, c.refused);
+}
+END_TEST
+
 /* -- retries ------------------------------------------------------------------------------------------------------- */
 
 typedef struct retrying {
@@ -449,6 +588,9 @@ int main(void)
                                   outflow_passes_refused_messages_without_repeating_others,
                                   outflow_passes_a_topic_that_is_always_over_its_own_quota,
                                   outflow_sets_nothing_aside_while_everything_is_refused,
+                                  outflow_seldom_lets_a_message_overtake_when_a_closing_broker_restores_a_right,
+                                  outflow_passes_a_refused_message_in_each_queue_at_a_closing_broker,
+                                  outflow_passes_a_run_of_refused_messages_within_their_topic_at_a_closing_broker,
                                   outflow_sends_a_doubtful_retry_alone_and_lets_others_pass_after_its_close,
                                   outflow_repeats_a_qos_2_retry_under_its_id_before_it_releases_that,
                                   outflow_gives_a_likely_retry_a_second_attempt_after_a_quota,

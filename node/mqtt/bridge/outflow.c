@@ -440,6 +440,7 @@ void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_
             tf_mqtt_refusal_take_close(outflow, f, now, blame);
         }
     }
+    tf_mqtt_refusal_note_disconnect(outflow, blame != NULL);
     if (blame != NULL) {
         age_qos0(qos0, now);
         raise_to(&qos0->confirmed, qos0->aged);
@@ -597,9 +598,9 @@ static flight *older_of_topic(const tf_list *list, const flight *f, bool is_sort
     return NULL;
 }
 
-static bool is_ahead(const tf_mqtt_queue *queue, const flight *f)
+bool tf_mqtt_flight_is_ahead(const flight *f)
 {
-    return older_of_topic(&queue->waiting, f, true) != NULL || older_of_topic(&queue->sent, f, false) != NULL;
+    return older_of_topic(&f->queue->waiting, f, true) != NULL || older_of_topic(&f->queue->sent, f, false) != NULL;
 }
 
 static void keep_ahead(tf_mqtt_outflow *outflow, flight *f)
@@ -647,7 +648,7 @@ static void take_acceptance(tf_mqtt_outflow *outflow, flight *f, tf_time now)
     }
     if (f->message.then_clears && outflow->terms.has_retain) {
         turn_into_clearing(outflow, f);
-    } else if (f->qos == 1 && f->message.qos > 0 && is_ahead(queue, f)) {
+    } else if (f->qos == 1 && f->message.qos > 0 && tf_mqtt_flight_is_ahead(f)) {
         keep_ahead(outflow, f);
     } else {
         finish(outflow, f);

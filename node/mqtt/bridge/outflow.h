@@ -72,7 +72,8 @@ typedef struct tf_mqtt_queue {
     unsigned failures;
     unsigned probes; /* that may be sent before the next retry */
     unsigned refused_probes;
-    uint64_t delivered; /* this and the next three count messages; the owner may reset them */
+    bool has_failed_here; /* on the present connection */
+    uint64_t delivered;   /* this and the next three count messages; the owner may reset them */
     uint64_t expired;
     uint64_t discarded;
     uint64_t declined;

@@ -101,6 +101,8 @@ bool tf_mqtt_flight_set_aside(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_mq
                               const tf_mqtt_cause *cause);
 /* Gives up a waiting retry. */
 void tf_mqtt_flight_decline(tf_mqtt_outflow *outflow, tf_mqtt_flight *f);
+/* True if an older message of its topic still awaits the broker's acceptance. */
+bool tf_mqtt_flight_is_ahead(const tf_mqtt_flight *f);
 
 /* -- outflow_refusal.c --------------------------------------------------------------------------------------------- */
 
@@ -117,6 +119,8 @@ bool tf_mqtt_refusal_screen(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time
 /* It is new in its queue. */
 void tf_mqtt_refusal_note_put(const tf_mqtt_outflow *outflow, const tf_mqtt_flight *f);
 void tf_mqtt_refusal_note_accepted(tf_mqtt_outflow *outflow, const tf_mqtt_flight *f, tf_time now);
+/* The connection has ended, and its flights wait again. `is_by_broker`: the broker may have closed it. */
+void tf_mqtt_refusal_note_disconnect(tf_mqtt_outflow *outflow, bool is_by_broker);
 /* The message that a stalled queue sends ahead, to learn whether the broker takes others. NULL: none is due. */
 tf_mqtt_flight *tf_mqtt_refusal_probe(tf_mqtt_queue *queue);
 bool tf_mqtt_refusal_reads_ahead(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue);

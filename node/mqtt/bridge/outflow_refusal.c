@@ -76,6 +76,7 @@ static void stall(const tf_mqtt_outflow *outflow, const flight *f, tf_time now, 
     queue->cause = *cause;
     queue->stalled_on = &f->message;
     queue->failed_at = now;
+    queue->has_failed_here = true;
     if (queue->failures == 0) {
         queue->stalled_at = now;
     }
@@ -257,6 +258,29 @@ void tf_mqtt_refusal_note_put(const tf_mqtt_outflow *outflow, const flight *f)
     tf_mqtt_queue *queue = f->queue;
     if (awaits_evidence(outflow, queue) && queue->refused_probes < PROBES_TO_BELIEVE) {
         queue->retry_at = tf_time_min(queue->retry_at, queue->failed_at + RETRY_FOR_NEWS);
+    }
+}
+
+/* The broker may take everything again by the next connection. So a probe overtakes its own topic only on a connection
+ * that directly follows the failed retry. The first probe keeps its turn, because it ends most stalls. */
+static void review_probes(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, bool follows_retry)
+{
+    const flight *probe = awaits_evidence(outflow, queue) ? tf_mqtt_refusal_probe(queue) : NULL;
+    if (probe == NULL || !tf_mqtt_flight_is_ahead(probe)) {
+        return;
+    }
+    if (follows_retry) {
+        outflow->is_searching = true;
+    } else if (queue->refused_probes > 0) {
+        queue->probes = 0;
+    }
+}
+
+void tf_mqtt_refusal_note_disconnect(tf_mqtt_outflow *outflow, bool is_by_broker)
+{
+    for (tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
+        review_probes(outflow, queue, is_by_broker && queue->has_failed_here);
+        queue->has_failed_here = false;
     }
 }
 
