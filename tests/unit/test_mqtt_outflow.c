@@ -346,27 +346,33 @@ END_TEST
 /* -- a broker that closes the connection at each refusal ----------------------------------------------------------- */
 
 #define CLOSER_QUEUES 20u
-#define CLOSER_BACKLOG 100u /* of each queue, in one topic */
 #define CLOSER_IN_FLIGHT 20u
 #define CLOSER_ROUND_TRIP (20 * TF_MS)
 
+/* Each queue gets one message a second, whose payload is that second. */
 typedef struct closer {
-    tf_mqtt_version version; /* in version 5, a refusal precedes the close */
+    uint8_t reason; /* of the refusal that precedes the close; 0: there is none, as in version 3.1.1 */
     unsigned queue_count;
-    uint8_t refused; /* so many messages at the start of each queue */
+    uint32_t refused;   /* so many messages at the start of each queue */
+    const char *topics; /* of one letter, used in turn; capitals are denied */
+    tf_time ends_at;
     tf_mqtt_outflow *outflow;
     tf_mqtt_queue queues[CLOSER_QUEUES];
     tf_backoff backoff;
     tf_time now;
+    uint32_t seconds;
     tf_time judged_at;
     tf_time exposed; /* a right that had returned in this time would have let a later message arrive first */
+    tf_time longest; /* delay of a message that was taken */
+    unsigned taken;
+    unsigned dials;
     unsigned aside;
 } closer;
 
 /* The pause is the mean of the bridge's backoff on a connection that keeps ending. */
 static void closer_dial(closer *c)
 {
-    const tf_mqtt_terms terms = {.version = c->version,
+    const tf_mqtt_terms terms = {.version = c->reason != 0 ? TF_MQTT_V5 : TF_MQTT_V311,
                                  .max_qos = 1,
                                  .max_in_flight = CLOSER_IN_FLIGHT,
                                  .max_packet = UINT32_MAX,
@@ -375,19 +381,38 @@ static void closer_dial(closer *c)
     c->now += tf_backoff_until_allowed(&c->backoff, c->now);
     tf_backoff_dial(&c->backoff, c->now);
     c->now += 2 * CLOSER_ROUND_TRIP;
+    c->dials++;
     tf_mqtt_outflow_connect(c->outflow, &terms);
+}
+
+static void closer_fill(closer *c)
+{
+    for (; c->seconds * TF_SECOND <= c->now; c->seconds++) {
+        for (unsigned i = 0; i < c->queue_count; i++) {
+            const char topic[] = {c->topics[c->seconds % strlen(c->topics)], (char)('a' + i)};
+            const tf_mqtt_outgoing message = {.seq = c->seconds + 1,
+                                              .qos = 1,
+                                              .topic = tf_slice_of(topic, sizeof(topic)),
+                                              .payload = tf_slice_of(&c->seconds, sizeof(c->seconds))};
+            ck_assert_int_eq(tf_mqtt_queue_put(c->outflow, &c->queues[i], &message), TF_OK);
+        }
+    }
 }
 
 /* False: the broker has closed the connection. */
 static bool closer_judge(closer *c, const tf_mqtt_packet *publish)
 {
-    const uint8_t place = publish->payload.data[0];
-    const bool is_taken = place >= c->refused;
-    const tf_mqtt_packet ack = {
-        .type = TF_MQTT_PUBACK, .id = publish->id, .reason = is_taken ? TF_MQTT_SUCCESS : TF_MQTT_NOT_AUTHORIZED};
-    c->exposed += place > 0 ? c->now - c->judged_at : 0;
+    uint32_t second = 0;
+    memcpy(&second, publish->payload.data, sizeof(second));
+    const bool is_taken = second >= c->refused && publish->topic.data[0] >= 'a';
+    const tf_mqtt_packet ack = {.type = TF_MQTT_PUBACK, .id = publish->id, .reason = is_taken ? 0 : c->reason};
+    c->exposed += second >= strlen(c->topics) ? c->now - c->judged_at : 0;
     c->judged_at = c->now;
-    if (is_taken || c->version == TF_MQTT_V5) {
+    if (is_taken) {
+        c->taken++;
+        c->longest = tf_time_max(c->longest, c->now - second * TF_SECOND);
+    }
+    if (is_taken || c->reason != 0) {
         (void)tf_mqtt_outflow_answer(c->outflow, c->now, &ack);
     }
     return is_taken;
@@ -397,10 +422,12 @@ static void closer_step(closer *c)
 {
     tf_mqtt_packet sent[CLOSER_IN_FLIGHT];
     size_t count = 0;
+    closer_fill(c);
     while (count < CLOSER_IN_FLIGHT && tf_mqtt_outflow_next(c->outflow, c->now, 0, &sent[count])) {
         count++;
     }
-    c->now = count > 0 ? c->now + CLOSER_ROUND_TRIP : tf_mqtt_outflow_deadline(c->outflow, c->now);
+    const tf_time wakes_at = tf_time_min(tf_mqtt_outflow_deadline(c->outflow, c->now), c->seconds * TF_SECOND);
+    c->now = count > 0 ? c->now + CLOSER_ROUND_TRIP : wakes_at;
     size_t taken = 0;
     while (taken < count && closer_judge(c, &sent[taken])) {
         taken++;
@@ -414,22 +441,15 @@ static void closer_step(closer *c)
     }
 }
 
-/* Ends after ten minutes, or when nothing waits. */
 static void closer_run(closer *c)
 {
     c->outflow = tf_mqtt_outflow_new(tf_test_mem());
     tf_mqtt_outflow_configure(c->outflow, &(tf_mqtt_outflow_config){.sets_aside = true});
     for (unsigned i = 0; i < c->queue_count; i++) {
-        const char topic = (char)('a' + i);
         tf_mqtt_queue_add(c->outflow, &c->queues[i]);
-        for (uint8_t place = 0; place < CLOSER_BACKLOG; place++) {
-            const tf_mqtt_outgoing message = {
-                .seq = place + 1u, .qos = 1, .topic = tf_slice_of(&topic, 1), .payload = {&place, 1}};
-            ck_assert_int_eq(tf_mqtt_queue_put(c->outflow, &c->queues[i], &message), TF_OK);
-        }
     }
     closer_dial(c);
-    while (c->now < TEN_MINUTES) {
+    while (c->now < c->ends_at) {
         closer_step(c);
     }
     for (unsigned i = 0; i < c->queue_count; i++) {
@@ -438,46 +458,58 @@ static void closer_run(closer *c)
     tf_mqtt_outflow_free(c->outflow);
 }
 
-/* Many queues use up the dials, so that each connection waits a second for its turn. */
-static const struct {
-    unsigned queue_count;
-    tf_time exposed_most; /* in ten minutes */
-    tf_time passes_within;
-} closer_cases[] = {{1, 6 * TF_SECOND, 10 * TF_SECOND},
-                    {3, 20 * TF_SECOND, 15 * TF_SECOND},
-                    {CLOSER_QUEUES, 90 * TF_SECOND, 80 * TF_SECOND}};
-
-START_TEST(outflow_seldom_lets_a_message_overtake_when_a_closing_broker_restores_a_right)
+START_TEST(outflow_keeps_the_order_when_a_closing_broker_soon_restores_a_right)
 {
-    for (size_t i = 0; i < sizeof(closer_cases) / sizeof(closer_cases[0]); i++) {
-        for (tf_mqtt_version version = TF_MQTT_V311; version <= TF_MQTT_V5; version++) {
-            closer c = {.version = version, .queue_count = closer_cases[i].queue_count, .refused = CLOSER_BACKLOG};
+    for (unsigned count = 1; count <= CLOSER_QUEUES; count++) {
+        closer c = {.reason = TF_MQTT_NOT_AUTHORIZED, .queue_count = count, .topics = "AB", .ends_at = 60 * TF_SECOND};
+        closer_run(&c);
+        ck_assert_uint_eq(c.exposed, 0);
+        ck_assert_uint_eq(c.aside, 0);
+    }
+}
+END_TEST
+
+START_TEST(outflow_seldom_overtakes_and_backs_off_while_a_closing_broker_refuses_everything)
+{
+    const uint8_t reasons[] = {0, TF_MQTT_NOT_AUTHORIZED, TF_MQTT_UNSPECIFIED_ERROR};
+    for (size_t i = 0; i < sizeof(reasons); i++) {
+        for (unsigned count = 1; count <= 3; count++) {
+            closer c = {.reason = reasons[i], .queue_count = count, .topics = "AB", .ends_at = TEN_MINUTES};
             closer_run(&c);
-            ck_assert_uint_le(c.exposed, closer_cases[i].exposed_most);
+            ck_assert_uint_le(c.exposed, count * TEN_MINUTES / 100);
+            ck_assert_uint_le(c.dials, count * 80);
             ck_assert_uint_eq(c.aside, 0);
         }
     }
 }
 END_TEST
 
-START_TEST(outflow_passes_a_refused_message_in_each_queue_at_a_closing_broker)
+START_TEST(outflow_passes_a_refused_message_within_its_topic_at_a_closing_broker)
 {
-    for (size_t i = 0; i < sizeof(closer_cases) / sizeof(closer_cases[0]); i++) {
-        for (tf_mqtt_version version = TF_MQTT_V311; version <= TF_MQTT_V5; version++) {
-            closer c = {.version = version, .queue_count = closer_cases[i].queue_count, .refused = 1};
-            closer_run(&c);
-            ck_assert_uint_eq(c.aside, c.queue_count);
-            ck_assert_uint_le(c.judged_at, closer_cases[i].passes_within);
-        }
+    const struct {
+        uint8_t reason;
+        tf_time longest;
+    } cases[] = {
+        {0, 10 * TF_SECOND}, {TF_MQTT_UNSPECIFIED_ERROR, 10 * TF_SECOND}, {TF_MQTT_NOT_AUTHORIZED, 90 * TF_SECOND}};
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        closer c = {.reason = cases[i].reason, .queue_count = 3, .refused = 1, .topics = "a", .ends_at = TEN_MINUTES};
+        closer_run(&c);
+        ck_assert_uint_eq(c.aside, c.queue_count);
+        ck_assert_uint_ge(c.taken, c.queue_count * (c.seconds - 2));
+        ck_assert_uint_le(c.longest, cases[i].longest);
     }
 }
 END_TEST
 
-START_TEST(outflow_passes_a_run_of_refused_messages_within_their_topic_at_a_closing_broker)
+START_TEST(outflow_keeps_up_beside_denied_topics_at_a_closing_broker)
 {
-    closer c = {.version = TF_MQTT_V5, .queue_count = 1, .refused = 10};
-    closer_run(&c);
-    ck_assert_uint_eq(c.aside, c.refused);
+    const char *const topics[] = {"Aa", "ABCa"};
+    for (size_t i = 0; i < sizeof(topics) / sizeof(topics[0]); i++) {
+        closer c = {.reason = TF_MQTT_NOT_AUTHORIZED, .queue_count = 1, .topics = topics[i], .ends_at = TEN_MINUTES};
+        closer_run(&c);
+        ck_assert_uint_ge(c.taken, c.seconds / strlen(topics[i]) - 2);
+        ck_assert_uint_le(c.longest, 20 * TF_SECOND);
+    }
 }
 END_TEST
 
@@ -561,6 +593,56 @@ START_TEST(outflow_repeats_a_qos_2_retry_under_its_id_before_it_releases_that)
 }
 END_TEST
 
+/* The broker took the first message before the right was withdrawn, so its PUBCOMP says nothing about the second. */
+START_TEST(outflow_takes_no_late_pubcomp_for_a_sign_that_the_broker_takes_others)
+{
+    retrying r;
+    const tf_mqtt_outgoing second = {.seq = 2, .qos = 2, .topic = tf_slice_str("old")};
+    begin_retry(&r, TF_MQTT_RETRY_NONE, 2);
+    ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.aside, &second), TF_OK);
+    tf_mqtt_packet consent = {.type = TF_MQTT_PUBREC, .id = expect_next(&r, 0, "old").id};
+    tf_mqtt_packet refusal = {
+        .type = TF_MQTT_PUBREC, .id = expect_next(&r, 0, "old").id, .reason = TF_MQTT_NOT_AUTHORIZED};
+    ck_assert(tf_mqtt_outflow_answer(r.outflow, 0, &consent));
+    ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &refusal));
+    consent.type = TF_MQTT_PUBCOMP;
+    ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &consent));
+    for (tf_time now = 60 * TF_SECOND; now < TEN_MINUTES; now += 60 * TF_SECOND) {
+        refusal.id = expect_next(&r, now, "old").id;
+        ck_assert(!tf_mqtt_outflow_answer(r.outflow, now, &refusal));
+    }
+    end_retry(&r);
+}
+END_TEST
+
+/* The broker may hold the messages behind the refused one, so they keep their ids. */
+START_TEST(outflow_finds_qos_2_ids_while_a_stalled_queue_holds_the_highest)
+{
+    retrying r;
+    tf_mqtt_outgoing message = {.seq = 1, .qos = 2, .topic = tf_slice_str("old")};
+    begin_retry(&r, TF_MQTT_RETRY_NONE, 2);
+    r.terms.max_in_flight = TF_MQTT_OUTFLOW_QOS2_IDS;
+    reconnect(&r, 0);
+    const tf_mqtt_packet refusal = {
+        .type = TF_MQTT_PUBREC, .id = expect_next(&r, 0, "old").id, .reason = TF_MQTT_NOT_AUTHORIZED};
+    while (message.seq++ < TF_MQTT_OUTFLOW_QOS2_IDS) {
+        ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.aside, &message), TF_OK);
+        (void)expect_next(&r, 0, "old");
+    }
+    ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &refusal));
+    reconnect(&r, 0);
+
+    message.topic = tf_slice_str("live");
+    ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.live, &message), TF_OK);
+    tf_mqtt_packet ack = {.type = TF_MQTT_PUBREC, .id = expect_next(&r, 0, "live").id};
+    ck_assert(tf_mqtt_outflow_answer(r.outflow, 0, &ack));
+    ack.type = TF_MQTT_PUBCOMP;
+    ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &ack));
+    ck_assert_uint_eq(expect_next(&r, TF_SECOND, "old").id, refusal.id);
+    end_retry(&r);
+}
+END_TEST
+
 START_TEST(outflow_gives_a_likely_retry_a_second_attempt_after_a_quota)
 {
     retrying r;
@@ -588,11 +670,14 @@ int main(void)
                                   outflow_passes_refused_messages_without_repeating_others,
                                   outflow_passes_a_topic_that_is_always_over_its_own_quota,
                                   outflow_sets_nothing_aside_while_everything_is_refused,
-                                  outflow_seldom_lets_a_message_overtake_when_a_closing_broker_restores_a_right,
-                                  outflow_passes_a_refused_message_in_each_queue_at_a_closing_broker,
-                                  outflow_passes_a_run_of_refused_messages_within_their_topic_at_a_closing_broker,
+                                  outflow_keeps_the_order_when_a_closing_broker_soon_restores_a_right,
+                                  outflow_seldom_overtakes_and_backs_off_while_a_closing_broker_refuses_everything,
+                                  outflow_passes_a_refused_message_within_its_topic_at_a_closing_broker,
+                                  outflow_keeps_up_beside_denied_topics_at_a_closing_broker,
                                   outflow_sends_a_doubtful_retry_alone_and_lets_others_pass_after_its_close,
                                   outflow_repeats_a_qos_2_retry_under_its_id_before_it_releases_that,
+                                  outflow_takes_no_late_pubcomp_for_a_sign_that_the_broker_takes_others,
+                                  outflow_finds_qos_2_ids_while_a_stalled_queue_holds_the_highest,
                                   outflow_gives_a_likely_retry_a_second_attempt_after_a_quota,
                                   NULL};
     return tf_test_run("mqtt/outflow", tests);

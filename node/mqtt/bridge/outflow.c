@@ -74,14 +74,20 @@ static void release_id(tf_mqtt_outflow *outflow, flight *f)
     f->is_released = false;
 }
 
-/* The ids in use ascend with their messages, because a start after a crash releases them all in that order. 0: none. */
+/* The ids in flight ascend with their messages, because a start after a crash releases them all in that order. Messages
+ * that wait behind a refused one do not count, since they keep their ids until that one has had an id. 0: none. */
 static uint16_t free_qos2_id(const tf_mqtt_outflow *outflow)
 {
-    uint16_t highest = TF_MQTT_OUTFLOW_QOS2_IDS;
-    while (highest > 0 && outflow->by_id[highest] == NULL) {
-        highest--;
+    uint16_t lowest = 0;
+    for (uint16_t id = TF_MQTT_OUTFLOW_QOS2_IDS; id > 0; id--) {
+        const flight *holder = outflow->by_id[id];
+        if (holder == NULL) {
+            lowest = id;
+        } else if (holder->place == TF_MQTT_SENT) {
+            break;
+        }
     }
-    return highest < TF_MQTT_OUTFLOW_QOS2_IDS ? (uint16_t)(highest + 1) : 0;
+    return lowest;
 }
 
 static uint16_t free_qos1_id(tf_mqtt_outflow *outflow)
@@ -440,7 +446,7 @@ void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_
             tf_mqtt_refusal_take_close(outflow, f, now, blame);
         }
     }
-    tf_mqtt_refusal_note_disconnect(outflow, blame != NULL);
+    tf_mqtt_refusal_note_disconnect(outflow, now, blame != NULL);
     if (blame != NULL) {
         age_qos0(qos0, now);
         raise_to(&qos0->confirmed, qos0->aged);
@@ -800,6 +806,9 @@ bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt
     raise_to(&outflow->qos0.confirmed, f->qos0_before);
     adapt_window(outflow, f->packet_size, now - f->sent_at);
     f->closes = 0;
+    if (outflow->has_just_refused) { /* the connection has outlived that */
+        outflow->closes_at_refusals = false;
+    }
     outflow->has_just_refused = packet->reason >= TF_MQTT_UNSPECIFIED_ERROR;
     if (outflow->has_just_refused) {
         tf_mqtt_cause cause = tf_mqtt_cause_of(packet);
@@ -810,6 +819,7 @@ bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt
         return false;
     }
     if (packet->type == TF_MQTT_PUBREC) {
+        tf_mqtt_pace_accepted(&outflow->pace); /* its PUBCOMP comes even if the broker refuses everything by then */
         f->is_released = true;
         return true;
     }

@@ -72,7 +72,8 @@ struct tf_mqtt_outflow {
     uint64_t launches;
     tf_time hurries_until; /* a message was set aside a moment ago */
     bool is_searching;
-    bool has_just_refused; /* the last answer on this connection was a refusal */
+    bool has_just_refused;   /* the last answer on this connection was a refusal */
+    bool closes_at_refusals; /* as Mosquitto 2.0.11 does without a queue limit */
     bool is_trial_pinged;
     bool awaits_qos0;      /* a message that goes alone waits until the QoS 0 messages before it are confirmed */
     tf_mqtt_flight *spent; /* the last QoS 0 message, which the caller may still read */
@@ -120,7 +121,7 @@ bool tf_mqtt_refusal_screen(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time
 void tf_mqtt_refusal_note_put(const tf_mqtt_outflow *outflow, const tf_mqtt_flight *f);
 void tf_mqtt_refusal_note_accepted(tf_mqtt_outflow *outflow, const tf_mqtt_flight *f, tf_time now);
 /* The connection has ended, and its flights wait again. `is_by_broker`: the broker may have closed it. */
-void tf_mqtt_refusal_note_disconnect(tf_mqtt_outflow *outflow, bool is_by_broker);
+void tf_mqtt_refusal_note_disconnect(tf_mqtt_outflow *outflow, tf_time now, bool is_by_broker);
 /* The message that a stalled queue sends ahead, to learn whether the broker takes others. NULL: none is due. */
 tf_mqtt_flight *tf_mqtt_refusal_probe(tf_mqtt_queue *queue);
 bool tf_mqtt_refusal_reads_ahead(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue);

@@ -12,6 +12,7 @@
 #define HURRY_FOR (60 * TF_SECOND)    /* a refused topic usually has more messages, which must not each take seconds */
 #define QUOTA_PATIENCE (10 * TF_SECOND) /* a refusal for a quota that lasts longer may be about the message */
 #define LINK_PATIENCE (60 * TF_SECOND)  /* a bad link usually recovers by then, and a denied message delays no longer */
+#define RIGHT_PATIENCE (60 * TF_SECOND) /* a right seldom depends on the payload, and a brief mistake is over by then */
 #define SLOW_SIZE ((size_t)16 << 10)    /* a smaller message crosses even a bad link between two resets */
 #define CONNECT_ROUND_TRIPS 8u          /* TCP, TLS, CONNECT and SUBSCRIBE, with a margin */
 
@@ -95,7 +96,9 @@ static bool set_aside(tf_mqtt_outflow *outflow, flight *f, tf_time now, tf_mqtt_
     if (!tf_mqtt_flight_set_aside(outflow, f, kind, cause)) {
         return false;
     }
-    tf_mqtt_suspects_refused(&outflow->suspects, &f->message, now, kind == TF_MQTT_STALL_CLOSES);
+    const bool is_denied_with_close = cause->reason == TF_MQTT_NOT_AUTHORIZED && outflow->closes_at_refusals;
+    tf_mqtt_suspects_refused(&outflow->suspects, &f->message, now,
+                             kind == TF_MQTT_STALL_CLOSES || is_denied_with_close);
     outflow->hurries_until = now + HURRY_FOR;
     return true;
 }
@@ -261,25 +264,38 @@ void tf_mqtt_refusal_note_put(const tf_mqtt_outflow *outflow, const flight *f)
     }
 }
 
+/* A right is for a topic, and sometimes for the retain flag. */
+static bool needs_missing_right(const flight *probe, tf_time now)
+{
+    const tf_mqtt_queue *queue = probe->queue;
+    const bool lacks_right = queue->cause.reason == TF_MQTT_NOT_AUTHORIZED && now < queue->stalled_at + RIGHT_PATIENCE;
+    return lacks_right && probe->message.retain == head_of(queue)->message.retain;
+}
+
 /* The broker may take everything again by the next connection. So a probe overtakes its own topic only on a connection
  * that directly follows the failed retry. The first probe keeps its turn, because it ends most stalls. */
-static void review_probes(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, bool follows_retry)
+static void review_probes(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, tf_time now, bool follows_retry)
 {
     const flight *probe = awaits_evidence(outflow, queue) ? tf_mqtt_refusal_probe(queue) : NULL;
     if (probe == NULL || !tf_mqtt_flight_is_ahead(probe)) {
         return;
     }
-    if (follows_retry) {
-        outflow->is_searching = true;
-    } else if (queue->refused_probes > 0) {
+    const bool is_late = !follows_retry && queue->refused_probes > 0;
+    if (is_late || needs_missing_right(probe, now)) {
         queue->probes = 0;
+        queue->refused_probes++; /* or new messages would hurry the retries for ever */
+    } else if (follows_retry) {
+        outflow->is_searching = true;
     }
 }
 
-void tf_mqtt_refusal_note_disconnect(tf_mqtt_outflow *outflow, bool is_by_broker)
+void tf_mqtt_refusal_note_disconnect(tf_mqtt_outflow *outflow, tf_time now, bool is_by_broker)
 {
+    if (is_by_broker && outflow->has_just_refused) {
+        outflow->closes_at_refusals = true;
+    }
     for (tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
-        review_probes(outflow, queue, is_by_broker && queue->has_failed_here);
+        review_probes(outflow, queue, now, is_by_broker && queue->has_failed_here);
         queue->has_failed_here = false;
     }
 }
@@ -287,7 +303,9 @@ void tf_mqtt_refusal_note_disconnect(tf_mqtt_outflow *outflow, bool is_by_broker
 /* The next retry of each stalled message is the last: it is either accepted or set aside. */
 void tf_mqtt_refusal_note_accepted(tf_mqtt_outflow *outflow, const flight *f, tf_time now)
 {
-    tf_mqtt_pace_accepted(&outflow->pace);
+    if (!f->is_released) { /* otherwise its PUBREC has counted */
+        tf_mqtt_pace_accepted(&outflow->pace);
+    }
     tf_mqtt_suspects_accepted(&outflow->suspects, &f->message);
     if (f->order > f->queue->accepted_order) {
         f->queue->accepted_order = f->order;
@@ -304,9 +322,30 @@ void tf_mqtt_refusal_note_accepted(tf_mqtt_outflow *outflow, const flight *f, tf
     }
 }
 
-/* Lower is better: a message that was refused less often, and whose topic differs earlier. Among equals the oldest goes,
- * which keeps each topic in order, unless a run of large messages in the refused topic has to be passed. */
-static uint64_t rank_of(const flight *head, const flight *f)
+/* The first topics of a queue in which the broker has refused a message. */
+typedef struct refused_topics {
+    size_t count;
+    tf_slice topics[PROBES_AT_ONCE];
+} refused_topics;
+
+/* Takes the waiting messages in their order. True: an earlier one of its topic was refused. */
+static bool follows_refusal(refused_topics *refused, const flight *f)
+{
+    for (size_t i = 0; i < refused->count; i++) {
+        if (tf_slice_eq(refused->topics[i], f->message.topic)) {
+            return true;
+        }
+    }
+    if (f->own_refusals > 0 && refused->count < PROBES_AT_ONCE) {
+        refused->topics[refused->count++] = f->message.topic;
+    }
+    return false;
+}
+
+/* Lower is better: a message that was refused less often, whose topic was not refused, and whose topic differs earlier.
+ * Among equals the oldest goes, which keeps each topic in order, unless a run of large messages in the refused topic has
+ * to be passed. */
+static uint64_t rank_of(const flight *head, const flight *f, bool is_topic_refused)
 {
     tf_slice a = head->message.topic;
     tf_slice b = f->message.topic;
@@ -316,7 +355,7 @@ static uint64_t rank_of(const flight *head, const flight *f)
     }
     bool is_alike =
         f->queue->refused_probes > 0 && tf_slice_eq(a, b) && f->message.payload.len >= head->message.payload.len / 2;
-    return (uint64_t)f->own_refusals << 32 | common << 1 | is_alike;
+    return (uint64_t)f->own_refusals << 32 | (uint64_t)is_topic_refused << 31 | common << 1 | is_alike;
 }
 
 flight *tf_mqtt_refusal_probe(tf_mqtt_queue *queue)
@@ -327,8 +366,10 @@ flight *tf_mqtt_refusal_probe(tf_mqtt_queue *queue)
     const flight *head = head_of(queue);
     flight *best = NULL;
     uint64_t lowest = UINT64_MAX;
+    refused_topics refused = {0};
     for (flight *f = NULL; (f = tf_mqtt_flight_next(&queue->waiting, f)) != NULL;) {
-        uint64_t rank = f == head || f->is_released ? UINT64_MAX : rank_of(head, f);
+        const bool is_topic_refused = follows_refusal(&refused, f);
+        uint64_t rank = f == head || f->is_released ? UINT64_MAX : rank_of(head, f, is_topic_refused);
         if (rank < lowest) {
             lowest = rank;
             best = f;
