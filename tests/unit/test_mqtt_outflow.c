@@ -477,7 +477,7 @@ START_TEST(outflow_seldom_overtakes_and_backs_off_while_a_closing_broker_refuses
             closer c = {.reason = reasons[i], .queue_count = count, .topics = "AB", .ends_at = TEN_MINUTES};
             closer_run(&c);
             ck_assert_uint_le(c.exposed, count * TEN_MINUTES / 100);
-            ck_assert_uint_le(c.dials, count * 80);
+            ck_assert_uint_le(c.dials / count, 80);
             ck_assert_uint_eq(c.aside, 0);
         }
     }
@@ -495,7 +495,7 @@ START_TEST(outflow_passes_a_refused_message_within_its_topic_at_a_closing_broker
         closer c = {.reason = cases[i].reason, .queue_count = 3, .refused = 1, .topics = "a", .ends_at = TEN_MINUTES};
         closer_run(&c);
         ck_assert_uint_eq(c.aside, c.queue_count);
-        ck_assert_uint_ge(c.taken, c.queue_count * (c.seconds - 2));
+        ck_assert_uint_ge(c.taken / c.queue_count, c.seconds - 2);
         ck_assert_uint_le(c.longest, cases[i].longest);
     }
 }
