@@ -353,8 +353,9 @@ END_TEST
 typedef struct closer {
     uint8_t reason; /* of the refusal that precedes the close; 0: there is none, as in version 3.1.1 */
     unsigned queue_count;
-    uint32_t refused;   /* so many messages at the start of each queue */
-    const char *topics; /* of one letter, used in turn; capitals are denied */
+    uint32_t refused;    /* so many messages at the start of each queue */
+    const char *topics;  /* of one letter, used in turn; capitals are denied */
+    uint32_t granted_at; /* the second from which they are not; 0: never */
     tf_time ends_at;
     tf_mqtt_outflow *outflow;
     tf_mqtt_queue queues[CLOSER_QUEUES];
@@ -404,7 +405,8 @@ static bool closer_judge(closer *c, const tf_mqtt_packet *publish)
 {
     uint32_t second = 0;
     memcpy(&second, publish->payload.data, sizeof(second));
-    const bool is_taken = second >= c->refused && publish->topic.data[0] >= 'a';
+    const bool has_right = publish->topic.data[0] >= 'a' || (c->granted_at != 0 && second >= c->granted_at);
+    const bool is_taken = second >= c->refused && has_right;
     const tf_mqtt_packet ack = {.type = TF_MQTT_PUBACK, .id = publish->id, .reason = is_taken ? 0 : c->reason};
     c->exposed += second >= strlen(c->topics) ? c->now - c->judged_at : 0;
     c->judged_at = c->now;
@@ -497,6 +499,17 @@ START_TEST(outflow_passes_a_refused_message_within_its_topic_at_a_closing_broker
         ck_assert_uint_eq(c.aside, c.queue_count);
         ck_assert_uint_ge(c.taken / c.queue_count, c.seconds - 2);
         ck_assert_uint_le(c.longest, cases[i].longest);
+    }
+}
+END_TEST
+
+START_TEST(outflow_sets_nothing_aside_once_a_closing_broker_grants_a_slow_topic)
+{
+    closer c = {.reason = TF_MQTT_NOT_AUTHORIZED, .queue_count = 1, .topics = "Abb", .ends_at = TEN_MINUTES};
+    for (c.granted_at = 100; c.granted_at < 130; c.granted_at++) {
+        closer each = c;
+        closer_run(&each);
+        ck_assert_uint_eq(each.aside, (c.granted_at + 2) / 3);
     }
 }
 END_TEST
@@ -673,6 +686,7 @@ int main(void)
                                   outflow_keeps_the_order_when_a_closing_broker_soon_restores_a_right,
                                   outflow_seldom_overtakes_and_backs_off_while_a_closing_broker_refuses_everything,
                                   outflow_passes_a_refused_message_within_its_topic_at_a_closing_broker,
+                                  outflow_sets_nothing_aside_once_a_closing_broker_grants_a_slow_topic,
                                   outflow_keeps_up_beside_denied_topics_at_a_closing_broker,
                                   outflow_sends_a_doubtful_retry_alone_and_lets_others_pass_after_its_close,
                                   outflow_repeats_a_qos_2_retry_under_its_id_before_it_releases_that,

@@ -97,8 +97,8 @@ static bool set_aside(tf_mqtt_outflow *outflow, flight *f, tf_time now, tf_mqtt_
         return false;
     }
     const bool is_denied_with_close = cause->reason == TF_MQTT_NOT_AUTHORIZED && outflow->closes_at_refusals;
-    tf_mqtt_suspects_refused(&outflow->suspects, &f->message, now,
-                             kind == TF_MQTT_STALL_CLOSES || is_denied_with_close);
+    tf_mqtt_suspects_refused(&outflow->suspects, &f->message, now, kind == TF_MQTT_STALL_CLOSES || is_denied_with_close,
+                             is_denied_with_close);
     outflow->hurries_until = now + HURRY_FOR;
     return true;
 }
@@ -247,6 +247,10 @@ bool tf_mqtt_refusal_screen(tf_mqtt_outflow *outflow, flight *f, tf_time now)
         f->closes = TF_MQTT_CLOSES_TO_ISOLATE;
         f->refusals = REFUSALS_TO_SET_ASIDE - 1;
     }
+    if (suspicion == TF_MQTT_SUSPICION_DENIED) {
+        return !tf_mqtt_flight_set_aside(outflow, f, TF_MQTT_STALL_REFUSED,
+                                         &(tf_mqtt_cause){.reason = TF_MQTT_NOT_AUTHORIZED});
+    }
     return suspicion != TF_MQTT_SUSPICION_CERTAIN ||
            !tf_mqtt_flight_set_aside(outflow, f, TF_MQTT_STALL_CLOSES, &(tf_mqtt_cause){0});
 }
@@ -293,6 +297,9 @@ void tf_mqtt_refusal_note_disconnect(tf_mqtt_outflow *outflow, tf_time now, bool
 {
     if (is_by_broker && outflow->has_just_refused) {
         outflow->closes_at_refusals = true;
+        if (now < outflow->hurries_until) { /* the broker takes the other messages */
+            outflow->is_searching = true;
+        }
     }
     for (tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
         review_probes(outflow, queue, now, is_by_broker && queue->has_failed_here);

@@ -3,6 +3,7 @@
 #include <xxhash.h>
 
 #include "proto/amounts.h"
+#include "proto/limits.h"
 
 /* The limits of AWS IoT Core, which are the lowest of the common brokers. */
 #define USUAL_LEVELS 8u
@@ -61,7 +62,8 @@ void tf_mqtt_suspects_accepted(tf_mqtt_suspects *suspects, const tf_mqtt_outgoin
     }
 }
 
-void tf_mqtt_suspects_refused(tf_mqtt_suspects *suspects, const tf_mqtt_outgoing *message, tf_time now, bool closes)
+void tf_mqtt_suspects_refused(tf_mqtt_suspects *suspects, const tf_mqtt_outgoing *message, tf_time now, bool closes,
+                              bool is_denied)
 {
     tf_mqtt_suspect suspect = {.topic = hash_of(message), .size = SIZE_MAX, .retain = true};
     size_t at = find(suspects, message);
@@ -76,8 +78,22 @@ void tf_mqtt_suspects_refused(tf_mqtt_suspects *suspects, const tf_mqtt_outgoing
     }
     suspect.retain = suspect.retain && message->retain;
     suspect.closes += closes && suspect.closes < CERTAIN_AFTER;
+    suspect.is_denied = is_denied;
     suspect.refused_at = now;
     suspects->list[suspects->count++] = suspect;
+}
+
+/* A right can be granted at any moment, so denied topics are tried as often as half of the dials allow. */
+static tf_time certain_for(const tf_mqtt_suspects *suspects, const tf_mqtt_suspect *suspect, tf_time now)
+{
+    if (!suspect->is_denied) {
+        return CERTAIN_FOR;
+    }
+    tf_time active = 0;
+    for (size_t i = 0; i < suspects->count; i++) {
+        active += suspects->list[i].is_denied && now < suspects->list[i].refused_at + CERTAIN_FOR;
+    }
+    return tf_time_min(2 * TF_DIAL_SPACING * active, CERTAIN_FOR);
 }
 
 tf_mqtt_suspicion tf_mqtt_suspects_judge(const tf_mqtt_suspects *suspects, const tf_mqtt_outgoing *message, tf_time now)
@@ -87,8 +103,8 @@ tf_mqtt_suspicion tf_mqtt_suspects_judge(const tf_mqtt_suspects *suspects, const
         return TF_MQTT_SUSPICION_NONE;
     }
     const tf_mqtt_suspect *suspect = &suspects->list[at];
-    if (suspect->closes == CERTAIN_AFTER && now < suspect->refused_at + CERTAIN_FOR) {
-        return TF_MQTT_SUSPICION_CERTAIN;
+    if (suspect->closes == CERTAIN_AFTER && now < suspect->refused_at + certain_for(suspects, suspect, now)) {
+        return suspect->is_denied ? TF_MQTT_SUSPICION_DENIED : TF_MQTT_SUSPICION_CERTAIN;
     }
     return suspect->closes > 0 ? TF_MQTT_SUSPICION_CLOSES : TF_MQTT_SUSPICION_REFUSED;
 }
