@@ -503,6 +503,16 @@ START_TEST(outflow_passes_a_refused_message_within_its_topic_at_a_closing_broker
 }
 END_TEST
 
+START_TEST(outflow_soon_passes_a_message_that_a_closing_broker_denies_for_its_payload)
+{
+    closer c = {
+        .reason = TF_MQTT_NOT_AUTHORIZED, .queue_count = 1, .refused = 1, .topics = "a", .ends_at = TEN_MINUTES};
+    closer_run(&c);
+    ck_assert_uint_eq(c.aside, 1);
+    ck_assert_uint_le(c.longest, 5 * TF_SECOND);
+}
+END_TEST
+
 START_TEST(outflow_sets_nothing_aside_once_a_closing_broker_grants_a_slow_topic)
 {
     closer c = {.reason = TF_MQTT_NOT_AUTHORIZED, .queue_count = 1, .topics = "Abb", .ends_at = TEN_MINUTES};
@@ -686,6 +696,7 @@ int main(void)
                                   outflow_keeps_the_order_when_a_closing_broker_soon_restores_a_right,
                                   outflow_seldom_overtakes_and_backs_off_while_a_closing_broker_refuses_everything,
                                   outflow_passes_a_refused_message_within_its_topic_at_a_closing_broker,
+                                  outflow_soon_passes_a_message_that_a_closing_broker_denies_for_its_payload,
                                   outflow_sets_nothing_aside_once_a_closing_broker_grants_a_slow_topic,
                                   outflow_keeps_up_beside_denied_topics_at_a_closing_broker,
                                   outflow_sends_a_doubtful_retry_alone_and_lets_others_pass_after_its_close,

@@ -268,12 +268,25 @@ void tf_mqtt_refusal_note_put(const tf_mqtt_outflow *outflow, const flight *f)
     }
 }
 
-/* A right is for a topic, and sometimes for the retain flag. */
-static bool needs_missing_right(const flight *probe, tf_time now)
+static bool has_refused_another_topic(const tf_mqtt_outflow *outflow, tf_slice topic)
+{
+    for (const tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
+        for (const flight *f = NULL; (f = tf_mqtt_flight_next(&queue->waiting, f)) != NULL;) {
+            if (f->own_refusals > 0 && !tf_slice_eq(f->message.topic, topic)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* A right is for a topic, and sometimes for the retain flag. A single denied topic may be about one payload instead. */
+static bool needs_missing_right(const tf_mqtt_outflow *outflow, const flight *probe, tf_time now)
 {
     const tf_mqtt_queue *queue = probe->queue;
     const bool lacks_right = queue->cause.reason == TF_MQTT_NOT_AUTHORIZED && now < queue->stalled_at + RIGHT_PATIENCE;
-    return lacks_right && probe->message.retain == head_of(queue)->message.retain;
+    const bool needs_same_right = probe->message.retain == head_of(queue)->message.retain;
+    return lacks_right && needs_same_right && has_refused_another_topic(outflow, probe->message.topic);
 }
 
 /* The broker may take everything again by the next connection. So a probe overtakes its own topic only on a connection
@@ -285,7 +298,7 @@ static void review_probes(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, tf_tim
         return;
     }
     const bool is_late = !follows_retry && queue->refused_probes > 0;
-    if (is_late || needs_missing_right(probe, now)) {
+    if (is_late || needs_missing_right(outflow, probe, now)) {
         queue->probes = 0;
         queue->refused_probes++; /* or new messages would hurry the retries for ever */
     } else if (follows_retry) {
