@@ -14,6 +14,7 @@ def pull_all(relay, cloud, marker):
     """Returns when everything that the broker has sent so far is stored."""
     relay.bridge(state="running")
     cloud.publish("cfg/marker", marker)
+    lib.until(lambda: relay.bridge()["pull"]["sent"] > 0)  # the first stored message creates the channel
     lib.until(relay.stored, lambda bodies: marker in bodies)
 
 
