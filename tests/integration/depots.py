@@ -1,4 +1,5 @@
 """Depots and vehicles on loopback, for tests of enrollment and of managing a fleet."""
+import glob
 import os
 import shutil
 
@@ -103,7 +104,7 @@ class Car(Node):
 
     def connected(self):
         self.relay.err.wait_for("event=session_started")
-        until(lambda: any(name.startswith("enrolled-") for name in os.listdir(self.world.path(self.data))))
+        until(lambda: glob.glob("enrolled-" + "?" * 16, root_dir=self.world.path(self.data)))
         return self
 
     def clone(self, name, ticket):

@@ -1,5 +1,5 @@
 """A group with the file of `twofold example robot`: calls, lent objects, video, live data and clones."""
-import os
+import glob
 import shutil
 import signal
 import subprocess
@@ -195,7 +195,7 @@ def test_robot_that_returns_skips_old_poses(site):
 @on_site(example="robot")
 def test_clone_connects_to_nobody_and_gives_the_remedy(site):
     a, b = site.add("a", "b")
-    until(lambda: any(name.startswith("name-") for name in os.listdir(b.data)))
+    until(lambda: glob.glob("name-" + "?" * 16, root_dir=b.data))  # a longer name is the temporary file of a write
     b.kill()
     clone = Member(site, "d")
     shutil.copytree(b.data, clone.data, ignore=shutil.ignore_patterns("*.sock"))
