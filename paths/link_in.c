@@ -6,10 +6,11 @@
 /* What a packet, or one frame of the stream, was made of. */
 typedef struct contents {
     const tf_link_judged *judged; /* of the next segment */
-    bool data;     /* segments or fragments */
-    bool obliging; /* more than acks, padding or close */
-    bool asking;   /* a probe, challenge or padding: the answer does not wait */
-    bool prompt;   /* something obliging that is not a reply */
+    bool data;      /* segments or fragments */
+    bool obliging;  /* more than acks, padding or close */
+    bool asking;    /* a probe, challenge or padding: the answer does not wait */
+    bool prompt;    /* something obliging that is not a reply */
+    bool challenge; /* the peer may not have confirmed the packet's keys */
 } contents;
 
 typedef struct judgements {
@@ -205,6 +206,7 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
 {
     seen->asking = seen->asking || frame->type == TF_FRAME_PING || frame->type == TF_FRAME_CHALLENGE ||
                    frame->type == TF_FRAME_PADDING;
+    seen->challenge = seen->challenge || frame->type == TF_FRAME_CHALLENGE;
     seen->obliging = seen->obliging || obliges_ack(frame->type);
     seen->data = seen->data || frame->type == TF_FRAME_SEGMENT || frame->type == TF_FRAME_FLOW;
     if (frame->type == TF_FRAME_FLOW) {
@@ -409,7 +411,9 @@ static void packet_came(tf_link *link, tf_time now, uint64_t generation, uint64_
     size_t index = tf_link_datagram_find(link, generation);
     if (index < TF_LINK_GENERATIONS) {
         out_of_order = tf_link_numbers_add(&link->datagram.generations[index].received, now, number);
-        tf_link_datagram_opened(link, now, index);
+        if (!seen->challenge) { /* a peer that only challenges new keys still sends its data under the old ones */
+            tf_link_datagram_opened(link, now, index);
+        }
     }
     if (out_of_order) {
         tf_link_sparse_burden(link->bond);

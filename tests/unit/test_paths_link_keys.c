@@ -113,6 +113,23 @@ START_TEST(link_keys_are_retired_when_the_second_direction_is_ours)
 }
 END_TEST
 
+/* Until its own challenge is answered, the peer sends everything else under the old keys. */
+START_TEST(link_keys_are_kept_while_the_peer_only_challenges_the_new_ones)
+{
+    link_peer p;
+    begin_second(&p);
+    ck_assert_int_eq(link_peer_send_one(&p, link_peer_packet_ack(2, 0, 0)), TF_OK);
+    ck_assert(is_told(&p, TF_LINK_EVENT_CONFIRMED, 2));
+    ck_assert_int_eq(link_peer_send_packet_one(&p, 2, link_peer_token(TF_FRAME_CHALLENGE, 77)), TF_OK);
+    link_peer_wait(&p, TF_SECOND);
+    ck_assert(!is_told(&p, TF_LINK_EVENT_RETIRED, 1));
+    ck_assert_int_eq(link_peer_send_packet_one(&p, 2, link_peer_ack(0)), TF_OK);
+    link_peer_wait(&p, 300 * TF_MS);
+    ck_assert(is_told(&p, TF_LINK_EVENT_RETIRED, 1));
+    link_peer_free(&p);
+}
+END_TEST
+
 /* A route that goes down gives up what is in flight under keys that are in use; a challenge under others can still be
  * answered. */
 START_TEST(link_challenge_outlives_the_route)
@@ -322,6 +339,7 @@ int main(void)
         link_probe_that_comes_while_joining_is_answered,
         link_keys_are_retired_when_both_directions_work,
         link_keys_are_retired_when_the_second_direction_is_ours,
+        link_keys_are_kept_while_the_peer_only_challenges_the_new_ones,
         link_challenge_outlives_the_route,
         link_route_without_keys_has_no_acks_to_send,
         link_keys_it_knows_are_no_news,
