@@ -189,6 +189,21 @@ void tf_link_datagram_stirred(tf_link *link, tf_time now)
     }
 }
 
+void tf_link_datagram_small_acked(tf_link *link, tf_time now, tf_link_generation *generation, tf_time sent_at)
+{
+    const bool has_turn = tf_link_spacing_answered(generation, sent_at);
+    tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
+    tf_link_datagram_stirred(link, now);
+    if (!has_turn || route->verdict != TF_VERDICT_DOWN || tf_link_spacing_defers_padding(link, generation)) {
+        return;
+    }
+    if (generation->keys == TF_LINK_KEYS_UNCONFIRMED) {
+        tf_link_datagram_challenge(link, now);
+    } else {
+        tf_link_route_probe(route, now);
+    }
+}
+
 void tf_link_datagram_proved(tf_link *link, tf_time now)
 {
     tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];

@@ -167,6 +167,46 @@ START_TEST(l15_recovered_route_repeats_only_what_is_in_flight)
 }
 END_TEST
 
+static void cut_stream(void)
+{
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        net_pipe_of(w.e.net, end)->hole = true;
+    }
+}
+
+/* The probes in the gap use up the limit on padding. After two handshakes, the peer has also erased their keys. */
+START_TEST(flow_resumes_with_the_next_probe_after_a_one_way_gap_and_a_lost_stream)
+{
+    const tf_time spacing = 50 * TF_MS;
+    const size_t size = 60;
+    const unsigned handshakes = (unsigned)_i % 3;
+    const bool is_stream_lost_first = _i / 3 % 2 == 0;
+    const unsigned unheard_end = (unsigned)_i / 6 % NET_ENDS;
+    start(_i, TF_ROUTES_BOTH, 0);
+    send_for(TF_SECOND, spacing, size, size);
+
+    net_path_of(w.e.net, unheard_end)->hole = true;
+    for (unsigned i = 0; i < handshakes; i++) {
+        ends_connect(&w.e);
+        send_for((100 + below(200)) * TF_MS, spacing, size, size);
+    }
+    if (is_stream_lost_first) {
+        cut_stream();
+    }
+    send_for((500 + below(5000)) * TF_MS, spacing, size, size);
+    net_path_of(w.e.net, unheard_end)->hole = false;
+    cut_stream();
+
+    send_for(TF_PROBE_DOWN_SOON, spacing, size, size);
+    const size_t first_due = w.sent;
+    send_for(5 * TF_SECOND, spacing, size, size);
+    for (size_t n = first_due; n < w.sent; n++) {
+        ck_assert_msg(w.seen[n], "datagram %zu after the next probe is lost", n - first_due);
+    }
+    ends_free(&w.e);
+}
+END_TEST
+
 START_TEST(l15_new_stream_repeats_what_was_in_flight)
 {
     start(_i, TF_ROUTES_STREAM, 0);
@@ -318,6 +358,7 @@ int main(void)
     tcase_add_loop_test(cases, l15_dead_routes_are_detected_and_nothing_is_lost, 0, SEEDS);
     tcase_add_loop_test(cases, l15_recovered_route_skips_what_the_other_has_delivered, 0, 4);
     tcase_add_loop_test(cases, l15_recovered_route_repeats_only_what_is_in_flight, 0, 4);
+    tcase_add_loop_test(cases, flow_resumes_with_the_next_probe_after_a_one_way_gap_and_a_lost_stream, 0, 4 * SEEDS);
     tcase_add_loop_test(cases, l15_new_stream_repeats_what_was_in_flight, 0, SEEDS);
     tcase_add_loop_test(cases, l16_fragments_of_lossy_routes_combine, 0, SEEDS);
     tcase_add_loop_test(cases, l15_loss_is_not_repaired_and_delays_nothing, 0, 4);
