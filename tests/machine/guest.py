@@ -151,8 +151,15 @@ class Guest:
         self.control("device_add", **MODEM)
 
     def suspend(self) -> None:
+        """If a packet for its USB device comes while the guest sleeps, QEMU never reads from that tap again."""
+        self.control("set_link", name="modem", up=False)
         self.send("systemctl suspend")
-        lib.until(lambda: self.control("query-status")["status"], lambda status: status == "suspended")
+        self.wait_for_status("suspended")
 
     def wake(self) -> None:
         self.control("system_wakeup")
+        self.wait_for_status("running")
+        self.control("set_link", name="modem", up=True)
+
+    def wait_for_status(self, wanted: str) -> None:
+        lib.until(lambda: self.control("query-status")["status"], lambda status: status == wanted)
