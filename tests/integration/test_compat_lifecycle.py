@@ -1,4 +1,4 @@
-"""The library releases handles, retries and overlaps subscriptions with the relays of all releases.
+"""The library releases handles, retries and overlaps subscriptions with this relay and the released one.
 The cases are those of tests/unit/test_library_lifecycle.c."""
 # sanitizers only in: all
 # takes long
@@ -10,11 +10,11 @@ import releases
 UNIT = os.path.join(os.environ["TF_BUILD"], "tests", "unit")
 
 
-def check(world, binary, **settings):
+def check(world, binary):
     relay = lib.Relay([binary, "relay", "--listen", "127.0.0.1:0", "--print-uri", "--accept", "any",
                        "--data", world.path("relay")], world.env)
     world.programs.append(relay)
-    env = dict(world.env, TF_TEST_RELAY=relay.uri, TF_TEST_CYCLES="20" if lib.QUICK else "10000", **settings)
+    env = dict(world.env, TF_TEST_RELAY=relay.uri, TF_TEST_CYCLES="20" if lib.QUICK else "10000")
     world.programs.append(lib.Program([os.path.join(UNIT, "test_library_lifecycle")], env=env))
     world.programs[-1].ends(0)
 
@@ -23,16 +23,8 @@ def test_relay_of_this_build(world):
     check(world, lib.TWOFOLD)
 
 
-def test_relay_of_0_4(world):
-    check(world, releases.binary(world, releases.RELEASE_0_4))
-
-
-def test_relay_of_0_2(world):
-    check(world, releases.binary(world, releases.RELEASE_0_2))
-
-
-def test_relay_of_0_1(world):
-    check(world, releases.binary(world, releases.RELEASE_0_1), TF_TEST_NO_PATTERNS="1")
+def test_relay_of_the_last_release(world):
+    check(world, releases.binary(world, releases.LAST))
 
 
 def test_100000_cycles_and_6000_seeds(world):

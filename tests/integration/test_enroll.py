@@ -11,7 +11,6 @@ import subprocess
 import admin
 import lib
 import python_package
-import releases
 import reloading
 from depots import MEMORY, Depot
 from lib import until
@@ -233,7 +232,7 @@ def test_unknown_key_gets_one_small_rate_limited_request_while_an_invitation_is_
 
 
 @lib.long
-def test_ticket_is_not_presented_to_another_node_or_an_old_release(world):
+def test_ticket_is_not_presented_to_another_node(world):
     depot = Depot(world)
     ticket = depot.invite("car1")
     depot.relay.kill()
@@ -242,17 +241,7 @@ def test_ticket_is_not_presented_to_another_node_or_an_old_release(world):
     other.invite()
     assert "another node" in world.twofold("enroll", ticket).ends(lib.REFUSED)[1]
     assert not any(count for name, count in other.admin.metrics().items() if name.startswith("enrollment_requests"))
-    other.relay.kill()
-    for accept in "pinned", "any":
-        command = [releases.binary(world, releases.RELEASE_0_2), "relay", "--listen", depot.relay.address,
-                   "--print-uri", "--data", world.path("depot"), "--accept", accept]
-        world.programs.append(old := lib.Relay(command, world.env))
-        assert "too old" in world.twofold("enroll", ticket).ends(lib.REFUSED)[1]
-        old.kill()
     assert world.twofold("remote", "ls").succeeds() == b""
-
-
-test_ticket_is_not_presented_to_another_node_or_an_old_release.hang = releases.BUILD_SECONDS + lib.HANG
 
 
 @with_servers

@@ -1,7 +1,6 @@
-"""A fleet of release 0.3 or later is upgraded under traffic, in either order, and loses and repeats nothing."""
+"""A fleet of the last release is upgraded under traffic, in either order, and loses and repeats nothing."""
 # sanitizers only in: all
 # takes long
-import functools
 import signal
 import socket
 import subprocess
@@ -50,8 +49,8 @@ class Relay:
 class Fleet:
     """The publishers and subscribers stay at the old release, and run throughout."""
 
-    def __init__(self, world, release, store, depots):
-        self.world, self.old, self.sent = world, releases.binary(world, release), 0
+    def __init__(self, world, store, depots):
+        self.world, self.old, self.sent = world, releases.binary(world, releases.LAST), 0
         self.depots = [Relay(world, f"depot{n}", self.old, store + RULES) for n in range(depots)]
         self.client("enroll", self.invite("alice", "--group", "ops"), "--as", "depot").ends(lib.OK)
         self.cars = [Relay(world, name, self.old, SMALL + VEHICLE.format(ticket=self.invite(name)))
@@ -99,8 +98,8 @@ class Fleet:
         self.check()
 
 
-def check_upgrade(world, release, store, depots, is_depot_first):
-    fleet = Fleet(world, release, store, depots)
+def check_upgrade(world, store, depots, is_depot_first):
+    fleet = Fleet(world, store, depots)
     for relay in fleet.depots + fleet.cars if is_depot_first else fleet.cars + fleet.depots:
         fleet.upgrade(relay)
         assert all(depot.admin.status()["ready"] for depot in fleet.depots)
@@ -108,23 +107,27 @@ def check_upgrade(world, release, store, depots, is_depot_first):
     assert [car.admin.status()["bridges"][0]["push"]["lost"] for car in fleet.cars] == [0, 0]
 
 
-def check_on_postgres(world: lib.World, release: str, is_depot_first: bool) -> None:
-    @postgres.with_servers
-    def check(world, start_server):
-        check_upgrade(world, release, POSTGRES.format(url=postgres.url(start_server("fsync = off"))), 2, is_depot_first)
-
-    releases.binary(world, release)  # skips before a server has started
-    check(world)
+def check_on_postgres(world, server, is_depot_first):
+    check_upgrade(world, POSTGRES.format(url=postgres.url(server)), 2, is_depot_first)
 
 
-TESTS = {}
-for name, commit in (("0_3", releases.RELEASE_0_3), ("0_4", releases.RELEASE_0_4), ("0_5", releases.RELEASE_0_5),
-                     ("0_6", releases.RELEASE_0_6), ("0_7", releases.RELEASE_0_7)):
-    for order, is_first in ("depots_first", True), ("vehicles_first", False):
-        case = {"release": commit, "is_depot_first": is_first}
-        TESTS[f"test_{name}_{order}"] = functools.partial(check_upgrade, store=SMALL, depots=1, **case)
-        TESTS[f"test_{name}_{order}_on_postgres"] = functools.partial(check_on_postgres, **case)
+def test_depot_first(world):
+    check_upgrade(world, SMALL, 1, is_depot_first=True)
 
-releases.allow_build_time(TESTS)
-TESTS |= {name: lib.long(test) for name, test in TESTS.items() if name.startswith(("test_0_3", "test_0_4"))}
-lib.main(TESTS)
+
+def test_vehicles_first(world):
+    check_upgrade(world, SMALL, 1, is_depot_first=False)
+
+
+@postgres.with_servers
+def test_depots_first_on_postgres(world, start):
+    check_on_postgres(world, start("fsync = off"), is_depot_first=True)
+
+
+@postgres.with_servers
+def test_vehicles_first_on_postgres(world, start):
+    check_on_postgres(world, start("fsync = off"), is_depot_first=False)
+
+
+releases.allow_build_time(globals())
+lib.main(globals())

@@ -27,11 +27,6 @@ def test_mirror_without_the_read_right_is_stalled(world):
     wait_stalled(local, "forbidden")
     text = local.command("status").succeeds().decode()
     assert f"car: stalled, channels 1 (1 stalled), lag at least 0, sends waiting 0\n    {GPS}: forbidden" in text, text
-    world.env["TWOFOLD_COMPAT"] = "0.2"
-    depot = restart(world, depot)
-    assert lib.until(lambda: local.status()["mirrors"][0], lambda row: row["stalled"] == 1)["state"] == "up"
-    assert local.metrics()["mirror_homes{state=up}"] == 1
-    del world.env["TWOFOLD_COMPAT"]
     depot = restart(world, depot)
     wait_stalled(local, "forbidden")
     configure(world, "car", peer(world, "depot"))

@@ -158,20 +158,7 @@ def test_relays_need_neither_pg_locks_nor_standard_strings(world: lib.World, sta
     server.sql("CREATE ROLE tf LOGIN; GRANT CREATE ON DATABASE postgres TO tf; REVOKE SELECT ON pg_locks FROM PUBLIC")
     for relay in relays(world, postgres.url(server, user="tf"), 2):
         world.pub(relay.uri, "c", "m").succeeds()
-        assert "level=warn" not in relay.err.text() and not relay.events("store_has_older_relay"), relay.err.text()
-
-
-@with_servers
-def test_sessions_of_other_roles_do_not_pass_for_an_older_relay(world: lib.World, start: Start) -> None:
-    server = start()
-    server.sql("CREATE ROLE tf LOGIN; GRANT CREATE ON DATABASE postgres TO tf; CREATE ROLE other LOGIN")
-    for user in "other", "other", "postgres":
-        command = [postgres.program("psql"), "-Xq", postgres.url(server, user=user) + "&application_name=twofold"]
-        world.programs.append(lib.Program(command, subprocess.PIPE, world.env, world.folder))
-    machine.until(lambda: len(server.backends()) == 3)
-    relay, = relays(world, postgres.url(server, user="tf"), 1)
-    relay.err.wait_for("event=listening")  # it follows the first check
-    assert not relay.events("store_has_older_relay")
+        assert "level=warn" not in relay.err.text(), relay.err.text()
 
 
 @with_servers
@@ -211,7 +198,7 @@ def test_publication_of_all_tables_works_with_new_and_existing_schemas(world, st
         assert "level=warn" not in relay.err.text(), relay.err.text()
         machine.stop(relay)
         server.sql(AS_IN_RELEASE)
-    assert server.sql("SELECT version FROM twofold.store") == "1"  # relays of release 0.2 accept no other
+    assert server.sql("SELECT version FROM twofold.store") == "1"
 
 
 @with_servers

@@ -29,7 +29,7 @@ def test_quickstart_builds_this_commit_and_survives_its_faults(world):
     alarm_ms, backlog_ms = map(int, re.findall(r" after (\d+) ms", output))
     assert alarm_ms < backlog_ms < 1000 * (time.monotonic() - started), output
     commit = subprocess.check_output(["git", "rev-parse", "--short=7", "HEAD"], cwd=checkout, text=True).strip()
-    version = subprocess.check_output([checkout + "/build/quickstart/node/twofold", "version"], text=True)
+    version = subprocess.check_output([checkout + "/build/release/node/twofold", "version"], text=True)
     assert version.endswith(f" (commit {commit})\n"), version
 
 

@@ -192,15 +192,6 @@ def test_another_key_over_udp_gives_one_exit_status_whichever_dial_is_last(world
             pub.ends(lib.UNREACHABLE)
 
 
-@without_tcp
-def earlier_releases_stay_silent(world):
-    for commit in releases.RELEASE_0_3, releases.RELEASE_0_4:
-        world.programs.append(lib.Relay([releases.binary(world, commit), "relay", "--listen", ADDRESS, "--print-uri",
-                                         "-c", world.write("old.conf", DISK), "--data", world.path(commit),
-                                         "--accept", "any"], world.env))
-        check_hint(world, world.programs[-1])
-
-
 def test_udp_never_counts_as_local(world):
     with own_network(RULES["rejected"]):
         relay = start_relay(world, ON + "[node]\naccept = local\n", "127.0.0.1:7420")
@@ -244,5 +235,4 @@ def test_flood_leaves_memory_flat_and_clients_connect(world):
             raise AssertionError(f"a wrong cookie was answered: {thief.recv(2000)!r}")
 
 
-releases.allow_build_time({name: test for name, test in globals().items() if "releases_" in name})
 lib.main(globals())

@@ -1,7 +1,6 @@
 """The example fleet with max_size on either store, and a backend whose database the tests judge by."""
 import contextlib
 import json
-import re
 import shlex
 import socket
 import sqlite3
@@ -85,8 +84,7 @@ class Depot(Fleet):
 
     def run_last_release(self, node):
         """In place of a node that has stopped."""
-        node.text = re.sub(r"(?m)^(max_size|keep_for) .*\n", "", node.text)
-        node.relay = lib.Relay([releases.binary(self.world, releases.RELEASE_0_7), "relay", "--print-uri", "--data",
+        node.relay = lib.Relay([releases.binary(self.world, releases.LAST), "relay", "--print-uri", "--data",
                                 self.world.path(node.data), "-c", node.save(), *node.options], self.world.env)
         self.world.programs.append(node.relay)
 

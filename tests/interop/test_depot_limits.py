@@ -112,17 +112,13 @@ def relay_without_a_listener_leaves_the_sessions_channels_alone(world, server):
 @case(POSTGRES)
 def session_of_the_last_release_is_waited_for(world, server):
     depot = Depot(world, server)
-    text, car = depot.depot.text, depot.vehicle("car1")
+    car = depot.vehicle("car1")
     depot.run_last_release(depot.depot.stop())
     backend = Backend(depot)
     depot.send(car, PICTURES, PICTURE)
     if server:
         depot.wait_full('"backend" at another relay')
-        depot.wait_text("unread messages are not safe while a relay of an older release", depot.far)
-        depot.far.relay.err.wait_for("event=unread_not_safe")
-        depot.far.admin.wait_metric("unread_not_safe", 1)
-    depot.depot.stop().text = text
-    depot.depot.start()
+    depot.depot.stop().start()
     depot.far.admin.wait_metric("unread_not_safe", 0)
     backend.start().check()
 

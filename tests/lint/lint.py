@@ -7,7 +7,7 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 RELEASE = "0736398"
-LAST_RELEASE = "f5da52c4"
+LAST_RELEASE = "dcce8e89"
 SKIPPED_FOLDERS = re.compile(r"^(build.*|out|node_modules|target|__pycache__|\..*)$")
 
 

@@ -1,10 +1,11 @@
-"""The programs of releases since 0.2 work with this build's. Each test_compat_wire_*.py runs these tests for one
-release (tests/compat/README.md)."""
+"""The client, relay, mesh member, vehicle and depot of the last release work with this build's, in both roles
+(tests/compat/README.md)."""
+# sanitizers only in: all
+# takes long
 import itertools
 import json
 import random
 import socket
-from collections.abc import Callable
 from pathlib import Path
 
 import group_site
@@ -28,31 +29,15 @@ import release_unread
 import release_warnings
 import releases
 import reloading
-from releases import check_wire, deliver, lines, run
+from releases import deliver, lines, run
 
-COMMITS = {"0.2": releases.RELEASE_0_2, "0.3": releases.RELEASE_0_3, "0.4": releases.RELEASE_0_4,
-           "0.5": releases.RELEASE_0_5, "0.6": releases.RELEASE_0_6, "0.7": releases.RELEASE_0_7}  # oldest first
 NEW = lib.TWOFOLD
 DATA = random.Random(1).randbytes(200000)
 PATIENT = ("--connect-timeout", "1h")
 
-Test = Callable[[lib.World], None]
-
-
-def only_with(*names: str) -> Callable[[Test], Test]:
-    def mark(test: Test) -> Test:
-        test.releases = names
-        return test
-    return mark
-
-
-def since(release: str) -> Callable[[Test], Test]:
-    names = list(COMMITS)
-    return only_with(*names[names.index(release):])
-
 
 def old(world):
-    return releases.binary(world, world.release)
+    return releases.binary(world, releases.LAST)
 
 
 def using(binary):
@@ -95,6 +80,21 @@ class Services:
         forward.kill()
 
 
+def check_wire(world, relay_binary, client_binary):
+    relay = start_relay(world, relay_binary, "--accept", "any")
+
+    def command(name, *arguments, key="pub", stdin=None):
+        return run(world, client_binary, name, "-i", world.key(key), relay.uri, *arguments, stdin=stdin)
+
+    for routes in ("both", "stream", "datagram"):
+        sub = command("sub", routes, "--routes", routes, "--durable", "d", "--from", "first", "-n", "500", key="sub")
+        command("pub", routes, "--routes", routes, stdin=lines(1, 500)).succeeds()
+        assert sub.succeeds() == lines(1, 500)
+        assert command("cat", routes).succeeds() == lines(1, 500)
+    command("serve", "echo", "-v", "--", "echo", key="sub").err.wait_for("published")
+    assert command("call", "echo", "hello").succeeds() == b"hello\n"
+
+
 def check_forward(world, relay_binary, client_binary):
     services = Services()
     relay = mesh.Node(world, "relay", "--allow", world.id("pub"), *services.options, run=using(relay_binary))
@@ -125,28 +125,6 @@ def test_released_client_forwards_through_this_relay(world):
 
 def test_this_client_forwards_through_released_relay(world):
     check_forward(world, old(world), NEW)
-
-
-@only_with("0.2")
-def test_reload_discards_a_whole_message_that_is_queued_for_a_released_subscriber(world):
-    """Since 0.3 a large message travels in parts, so a reload need not close the session to discard it."""
-    def reading(readers):
-        return reloading.keys(world, "pub", "sub") + f'[channel "c"]\nread = {readers}\nwrite = pub\n'
-
-    relay = reloading.Relay(world, "a", reading("sub"))
-    link = world.forwarder(relay)
-    link.command("datagram cut")
-    client(world, NEW, "pub", relay.uri, "c", stdin=b"first\n").succeeds()
-    sub = client(world, old(world), "sub", f"twofold://{relay.id}@127.0.0.1:{link.port}", "c", "--from", "first",
-                 key="sub")
-    sub.out.wait_lines(1)
-    link.command("stream stall down")
-    client(world, NEW, "pub", relay.uri, "c", stdin=b"x" * 900000 + b"\n").succeeds()
-    sessions = relay.sessions("sub")
-    relay.reload(reading("pub"))
-    assert sessions[0] not in relay.sessions("sub")
-    link.command("stream flow down")
-    assert sub.ends(lib.REFUSED)[0] == b"first\n"
 
 
 def check_mirror(world, home_binary, mirror_binary):
@@ -226,7 +204,6 @@ def test_circuits_cross_transit_relays_of_both_releases(world):
 
 
 def test_released_ends_of_a_circuit_survive_the_removal_of_the_caller(world):
-    """To release 0.2, the abort code `withdrawn` is an ordinary abort. Later releases end the session."""
     def allowing(*names):
         return reloading.keys(world, "car", "desk", "pub", *names)
 
@@ -244,7 +221,7 @@ def test_released_ends_of_a_circuit_survive_the_removal_of_the_caller(world):
         assert other.stats()["sessions"] == 1 and member.program.is_running()
         assert client(world, caller_binary, "cat", uri, "c").succeeds().count(b"\n") == other.sent
 
-    # A released caller receives that code when the relay removes the member.
+    # A released caller receives the abort code `withdrawn` when the relay removes the member.
     relay.reload(reloading.keys(world, "car", "pub"))
     lib.until(lambda: not other.up("circuit") or not other.stats()["connected"])
     relay.reload(allowing())
@@ -265,17 +242,14 @@ def check_fleet(world, **binaries):
         assert client(world, binary, "cat", "car1@depot", "cmd", key="bob").succeeds() == b"1\n2\n3\n4\n5\n"
 
 
-@since("0.3")
 def test_released_vehicle_with_this_depot(world):
     check_fleet(world, vehicle=old(world))
 
 
-@since("0.3")
 def test_this_vehicle_with_released_depot(world):
     check_fleet(world, depot=old(world))
 
 
-@since("0.3")
 @postgres.with_servers
 def test_released_depot_continues_on_the_postgres_store_of_this_build(world, start_server):
     fleet = release_fleet.Fleet(world, start_server("fsync = off"))
@@ -293,17 +267,14 @@ def check_outage(world: lib.World, before: str, after: str, vehicle: str,
     outage.resume()
 
 
-@since("0.4")
 def test_released_vehicles_report_to_this_depot_and_resume_from_its_positions(world: lib.World) -> None:
     check_outage(world, NEW, NEW, old(world))
 
 
-@since("0.4")
 def test_these_vehicles_report_to_released_depot_and_resume_from_its_positions(world: lib.World) -> None:
     check_outage(world, old(world), old(world), NEW)
 
 
-@since("0.4")
 def test_release_takes_over_the_embedded_stores_of_this_build_in_an_outage(world: lib.World) -> None:
     outage = release_outage.Outage(world)
     outage.fill()
@@ -311,13 +282,11 @@ def test_release_takes_over_the_embedded_stores_of_this_build_in_an_outage(world
     outage.resume()
 
 
-@since("0.4")
 @postgres.with_servers
 def test_release_takes_over_the_postgres_store_of_this_build_in_an_outage(world, start_server):
     check_outage(world, NEW, old(world), NEW, start_server("fsync = off"))
 
 
-@since("0.4")
 def test_release_takes_over_the_mqtt_state_and_registry_of_this_build(world: lib.World) -> None:
     fleet = release_fleet.Fleet(world)
     fleet.fill()
@@ -331,7 +300,6 @@ def old_python(world: lib.World) -> dict[str, str]:
     return {"TWOFOLD_LIBRARY": str(build / "libtwofold.so"), "PYTHONPATH": str(build.parent / "deploy/python")}
 
 
-@since("0.4")
 def test_released_library_drains_the_spools_of_this_build(world: lib.World) -> None:
     spools = release_spools.Spools(world)
     spools.fill()
@@ -359,17 +327,14 @@ def check_overtaking(world: lib.World, relay_binary: str, client_binary: str) ->
     assert sub.ends(lib.OK)[0] == b"first\nfirst\nfire\n" + image
 
 
-@since("0.4")
 def test_alarm_overtakes_a_large_message_to_a_released_subscriber(world: lib.World) -> None:
     check_overtaking(world, NEW, old(world))
 
 
-@since("0.4")
 def test_alarm_overtakes_a_large_message_from_a_released_relay(world: lib.World) -> None:
     check_overtaking(world, old(world), NEW)
 
 
-@since("0.4")
 def test_large_calls_and_timeouts_pass_between_the_releases(world: lib.World) -> None:
     """A call or answer of this size is deferred until its body has arrived in the bulk sequence."""
     for number, (relay_binary, server_binary, caller_binary) in enumerate(mixtures(world)):
@@ -380,7 +345,6 @@ def test_large_calls_and_timeouts_pass_between_the_releases(world: lib.World) ->
         assert call.succeeds() == DATA
 
 
-@since("0.5")
 def test_release_drains_the_shared_spools_of_this_build(world: lib.World) -> None:
     release_shared_spools.SharedSpools(world).fill()
     release_shared_spools.SharedSpools(world, old_python(world), old(world)).resume("python")
@@ -394,28 +358,23 @@ def check_exchange(world: lib.World, kind: type, depot: str, vehicle: str,
     kind(world, server, depot=vehicle, vehicle=depot).resume()
 
 
-@since("0.5")
 def test_retained_copies_pass_between_a_downgraded_depot_and_an_upgraded_vehicle(world: lib.World) -> None:
     check_exchange(world, release_copies.Copies, NEW, old(world))
 
 
-@since("0.5")
 def test_retained_copies_pass_between_an_upgraded_depot_and_a_downgraded_vehicle(world: lib.World) -> None:
     check_exchange(world, release_copies.Copies, old(world), NEW)
 
 
-@since("0.5")
 @postgres.with_servers
 def test_downgraded_depot_and_upgraded_vehicles_use_the_files_beside_their_stores(world, start_server):
     check_exchange(world, release_side_files.SideFiles, NEW, old(world), start_server("fsync = off"))
 
 
-@since("0.5")
 def test_upgraded_depot_and_downgraded_vehicles_use_the_files_beside_their_stores(world: lib.World) -> None:
     check_exchange(world, release_side_files.SideFiles, old(world), NEW)
 
 
-@since("0.5")
 def test_sessions_start_over_udp_between_the_releases(world: lib.World) -> None:
     config = world.write("relay.conf", release_fleet.EMBEDDED + "[listen]\nudp_handshake = yes\n")
     for number, (relay_binary, client_binary) in enumerate(itertools.permutations((NEW, old(world)))):
@@ -442,27 +401,22 @@ def check_refill(world: lib.World, depot_binary: str, other_binary: str) -> None
     assert fingerprints(other_binary) == before
 
 
-@since("0.5")
 def test_released_vehicle_refills_this_depot(world: lib.World) -> None:
     check_refill(world, NEW, old(world))
 
 
-@since("0.5")
 def test_this_vehicle_refills_released_depot(world: lib.World) -> None:
     check_refill(world, old(world), NEW)
 
 
-@since("0.6")
 def test_members_of_both_releases_continue_with_a_downgraded_relay(world: lib.World) -> None:
     check_exchange(world, release_group.Group, NEW, old(world))
 
 
-@since("0.6")
 def test_members_of_both_releases_continue_with_an_upgraded_relay(world: lib.World) -> None:
     check_exchange(world, release_group.Group, old(world), NEW)
 
 
-@since("0.6")
 def test_members_of_both_releases_find_each_other_on_a_lan(world: lib.World) -> None:
     """Each member in turn hears no announcements, so the other must understand its own."""
     with group_site.open_site(world, lan=False) as site:
@@ -483,17 +437,14 @@ def test_members_of_both_releases_find_each_other_on_a_lan(world: lib.World) -> 
             site.lab.nft(deaf.name, "flush ruleset")
 
 
-@since("0.6")
 def test_monthly_limit_holds_between_a_downgraded_depot_and_an_upgraded_vehicle(world: lib.World) -> None:
     check_exchange(world, release_metered.Metered, NEW, old(world))
 
 
-@since("0.6")
 def test_monthly_limit_holds_between_an_upgraded_depot_and_a_downgraded_vehicle(world: lib.World) -> None:
     check_exchange(world, release_metered.Metered, old(world), NEW)
 
 
-@since("0.6")
 @postgres.with_servers
 def test_relays_of_both_releases_share_an_address_and_an_mqtt_session(world, start_server):
     cluster = release_cluster.Cluster(world, start_server("fsync = off"))
@@ -506,43 +457,35 @@ def test_relays_of_both_releases_share_an_address_and_an_mqtt_session(world, sta
         release_fleet.receive(release_fleet.session(taker, "backend"), "jobs", taker.name).disconnect()
 
 
-@since("0.7")
 def test_unread_messages_wait_at_a_downgraded_depot(world: lib.World) -> None:
     check_exchange(world, release_unread.Unread, NEW, old(world))
 
 
-@since("0.7")
 def test_unread_messages_wait_at_an_upgraded_depot(world: lib.World) -> None:
     check_exchange(world, release_unread.Unread, old(world), NEW)
 
 
-@since("0.7")
 def test_mqtt_warnings_of_an_upgraded_vehicle_reach_a_downgraded_depot(world: lib.World) -> None:
     check_exchange(world, release_warnings.Warnings, NEW, old(world))
 
 
-@since("0.7")
 def test_mqtt_warnings_of_a_downgraded_vehicle_reach_an_upgraded_depot(world: lib.World) -> None:
     check_exchange(world, release_warnings.Warnings, old(world), NEW)
 
 
-@since("0.7")
 def test_downgraded_keeper_serves_upgraded_members(world: lib.World) -> None:
     check_exchange(world, release_keepers.Keepers, NEW, old(world))
 
 
-@since("0.7")
 def test_upgraded_keeper_serves_downgraded_members(world: lib.World) -> None:
     check_exchange(world, release_keepers.Keepers, old(world), NEW)
 
 
-@since("0.7")
 @postgres.with_servers
 def test_unread_messages_wait_at_a_downgraded_depot_on_postgres(world, start_server):
     check_exchange(world, release_unread.Unread, NEW, old(world), start_server("fsync = off"))
 
 
-@since("0.7")
 def test_robots_of_both_releases_exchange_calls_video_and_live_data(world: lib.World) -> None:
     for name in "group-relay", "robot":
         world.write(name + ".conf", run(world, old(world), "example", name).succeeds())
@@ -554,15 +497,5 @@ def mixtures(world: lib.World) -> list[tuple[str, ...]]:
     return [binaries for binaries in itertools.product((NEW, old(world)), repeat=3) if len(set(binaries)) == 2]
 
 
-def tests(release: str) -> dict[str, Test]:
-    """The tests that apply to a release, for lib.main."""
-    def bound(test: Test) -> Test:
-        def with_release(world: lib.World) -> None:
-            world.release = COMMITS[release]
-            old(world)  # skips before any server has started
-            test(world)
-        with_release.hang = releases.BUILD_SECONDS + lib.HANG
-        return with_release
-
-    return {name: bound(test) for name, test in globals().items()
-            if name.startswith("test_") and release in getattr(test, "releases", COMMITS)}
+releases.allow_build_time(globals())
+lib.main(globals())

@@ -1,1 +1,0 @@
-tf_program(frozen SOURCES frozen.c LINK tf_node)
