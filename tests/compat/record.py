@@ -1,9 +1,9 @@
-"""Records the data and interfaces of a release, for tests/integration/test_compat*.py.
+"""Records the data and interfaces of the last release, for tests/integration/test_compat.py.
 
-    TF_BUILD=BUILD TWOFOLD=BUILD/node/twofold python3 tests/compat/record.py COMMIT
+    TF_BUILD=BUILD TWOFOLD=BUILD/node/twofold python3 tests/compat/record.py
 
-BUILD is a build of COMMIT with PostgreSQL support. The result is tests/compat/COMMIT.tar.xz. The keys and secrets in
-the archive protect nothing else.
+BUILD is a build of the commit releases.LAST with PostgreSQL support. The result is tests/compat/COMMIT.tar.xz. The keys
+and secrets in the archive protect nothing else.
 """
 import configparser
 import glob
@@ -22,12 +22,14 @@ import lib  # noqa: E402
 import machine  # noqa: E402
 import mirrors  # noqa: E402
 import postgres  # noqa: E402
+import release_clocks  # noqa: E402
 import release_cluster  # noqa: E402
 import release_copies  # noqa: E402
 import release_fleet  # noqa: E402
 import release_group  # noqa: E402
 import release_keepers  # noqa: E402
 import release_metered  # noqa: E402
+import release_named  # noqa: E402
 import release_outage  # noqa: E402
 import release_shared_spools  # noqa: E402
 import release_side_files  # noqa: E402
@@ -35,13 +37,13 @@ import release_spools  # noqa: E402
 import release_surface  # noqa: E402
 import release_unread  # noqa: E402
 import release_warnings  # noqa: E402
-from releases import ROOT, extract, lines, run  # noqa: E402
+from releases import LAST, ROOT, extract, lines, run  # noqa: E402
 
-COMMIT = sys.argv[1]
 ARCHIVED = """backup car.key cert.pem clean clean-home every-key.conf expected.json key.pem killed killed-home
     postgres.conf postgres.sql pub.key relay.conf spool sub.key acl deploy dialling.conf
     include passwords public.pem broker.password crl.pem tests""".split()
 ARCHIVED += release_spools.FILES + release_shared_spools.FILES
+WITH_STRUCT_API = "embedded.c", "talk.c"  # in 0.8; that interface is not kept
 ONLY_DURING_FAULTS = {"twofold_mqtt_refusal_loop", "twofold_peer_key_conflict", "twofold_peer_poor_uplinks"}  # metrics
 
 # The stores have no age limits, so that their contents do not depend on the date.
@@ -177,6 +179,8 @@ kind = disk
 segment_size = 256KiB
 log_size = 2MiB
 async_commit = no
+max_size = 1GiB
+keep_for = billing
 [limits]
 max_in_flight = 32
 max_message = 64KiB
@@ -221,7 +225,7 @@ tls_key = key.pem
 tls_ca = cert.pem
 tls_crl = crl.pem
 require_password = yes
-max_inflight = 20
+max_inflight = 1000
 password_file = passwords
 acl_file = acl
 anonymous = no
@@ -267,7 +271,7 @@ def write_configurations(world):
         parser = configparser.ConfigParser()
         parser.read(world.write(name, text.format(home=release_surface.HOME_ADDRESS, ticket=ticket, **ids)))
         found |= {(key, section.split()[0].upper()) for section in parser.sections() for key in parser[section]}
-    table = set(re.findall(r'\{"(\w+)", CONFIG_(\w+), CONFIG_TYPE', git("show", COMMIT + ":node/config/config_keys.c")))
+    table = set(re.findall(r'\{"(\w+)", CONFIG_(\w+), CONFIG_TYPE', git("show", LAST + ":node/config/config_keys.c")))
     assert found == table, found ^ table
     run(world, *"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem"
         " -subj /CN=localhost -days 36500".split()).ends(0)
@@ -386,9 +390,11 @@ def record_fleet(world, name, kind, files, server):
 
 
 def copy_programs(world):
-    extract(COMMIT, world.folder, "deploy/examples/*.c", "deploy/examples/*.py", "deploy/examples/*.conf",
-            "deploy/python/twofold", "tests/unit/test_library_async.c", "tests/support/check_main.h",
-            "tests/support/temp_folder.h")
+    extract(world.folder, "deploy/examples/*.c", "deploy/examples/*.py", "deploy/examples/*.conf",
+            "deploy/python/twofold", "deploy/go", "deploy/rust", "deploy/node", "tests/unit/test_library_async.c",
+            "tests/support/check_main.h", "tests/support/temp_folder.h")
+    for name in WITH_STRUCT_API:
+        os.unlink(world.path("deploy/examples/" + name))
     shutil.copytree(os.environ["TF_BUILD"] + "/include", world.path("include"))
 
 
@@ -403,7 +409,9 @@ def record(world, start_server):
                               ("metered", release_metered.Metered, release_metered.FILES),
                               ("unread", release_unread.Unread, release_unread.FILES),
                               ("warnings", release_warnings.Warnings, release_warnings.FILES),
-                              ("keepers", release_keepers.Keepers, release_keepers.FILES)):
+                              ("keepers", release_keepers.Keepers, release_keepers.FILES),
+                              ("named", release_named.Named, release_named.FILES),
+                              ("clocks", release_clocks.Clocks, release_clocks.FILES)):
         for store, server in ("-embedded", None), ("-postgres", start_server()):
             fleets[name + store] = record_fleet(world, name + store, kind, files, server)
     fleets["cluster-postgres"] = record_fleet(world, "cluster-postgres", release_cluster.Cluster, release_cluster.FILES,
@@ -420,7 +428,7 @@ def record(world, start_server):
     empty = dict(families).keys() - {name for name, family in families if family["series"]}
     assert empty <= ONLY_DURING_FAULTS, empty
     world.write("expected.json", json.dumps(expected))
-    with tarfile.open(os.path.join(ROOT, "tests", "compat", COMMIT + ".tar.xz"), "w:xz") as archive:
+    with tarfile.open(os.path.join(ROOT, "tests", "compat", LAST + ".tar.xz"), "w:xz") as archive:
         for name in *ARCHIVED, *fleets:
             archive.add(world.path(name), name)
 

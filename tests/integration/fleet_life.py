@@ -14,7 +14,7 @@ import releases
 
 MANUAL = (pathlib.Path(releases.ROOT) / "deploy/examples/depot.conf").read_text("ascii")
 RIGHTS = MANUAL[MANUAL.index("[channel"):MANUAL.index('[channel "all"]')]
-RIGHTS = RIGHTS.replace("keep_unread = yes\n", "")  # these fleets have no backend, and some run earlier releases
+RIGHTS = RIGHTS.replace("keep_unread = yes\n", "")  # these fleets have no backend
 RIGHTS += '[channel "all*"]\nread = group:cars, group:ops\nwrite = group:ops\n'
 RULES = "push = up/* cars/{self}/*\npull = cmd/{self} cmd\n"
 SMALL = "[store]\nsegment_size = 256KiB\n"
@@ -22,12 +22,12 @@ TINY = "[store]\nkind = memory\n[limits]\nstore_bytes = 1MiB\n"
 
 
 class Machine(fleet_status.Node):
-    def __init__(self, world, data, binary, options):
+    def __init__(self, world, data, options):
         super().__init__(world, data)
-        self.binary, self.options, self.address = binary, options, "127.0.0.1:0"
+        self.options, self.address = options, "127.0.0.1:0"
 
     def start(self):
-        self.relay = lib.Program([self.binary, "relay", "-c", self.data + ".conf", "--data", self.data, "--listen",
+        self.relay = lib.Program([lib.TWOFOLD, "relay", "-c", self.data + ".conf", "--data", self.data, "--listen",
                                   self.address, "--print-uri", *self.options], env=self.world.env)
         self.world.programs.append(self.relay)
         self.uri = self.relay.out.wait_match(r"(twofold://[^?\n]+)[?\n]")[1].decode()
@@ -41,8 +41,8 @@ class Machine(fleet_status.Node):
 
 
 class Relay(Machine):
-    def __init__(self, world, data, store, binary, options):
-        super().__init__(world, data, binary, options)
+    def __init__(self, world, data, store, options):
+        super().__init__(world, data, options)
         world.write(data + ".conf", store + RIGHTS)
         self.start()
 
@@ -54,8 +54,8 @@ class Relay(Machine):
 
 
 class Vehicle(Machine):
-    def __init__(self, world, data, binary=lib.TWOFOLD, **settings):
-        super().__init__(world, data, binary, ("--accept", "local"))
+    def __init__(self, world, data, **settings):
+        super().__init__(world, data, ("--accept", "local"))
         self.settings = {"name": data, "section": "fleet", "rules": RULES, "more": SMALL}
         self.configure(**settings)
 
@@ -87,11 +87,10 @@ class Vehicle(Machine):
 class Fleet:
     """With a PostgreSQL server it has two relays, and otherwise one."""
 
-    def __init__(self, world, server=None, binaries=(lib.TWOFOLD, lib.TWOFOLD), options=()):
+    def __init__(self, world, server=None, options=()):
         self.world, self.server = world, server
         store = f"[store]\nkind = postgres\nurl = {server.url}\n" if server else SMALL
-        self.relays = [Relay(world, f"depot{number}", store, binary, options)
-                       for number, binary in enumerate(binaries if server else binaries[:1])]
+        self.relays = [Relay(world, f"depot{number}", store, options) for number in range(2 if server else 1)]
         self.first, self.last = self.relays[0], self.relays[-1]
         self.operate("enroll", self.first.ticket("alice", group="ops"), "--as", "depot")
 

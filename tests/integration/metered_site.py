@@ -30,11 +30,8 @@ class Site:
         self.depot.config = self.depot.config.replace("depot.example", DEPOT)
         self.car = group_site.Node(self, "car1", "a", manual.example(files + "vehicle"))
         self.car.config = self.car.config.replace("[store]\n", DISK)
-        self.car.config = self.car.config.replace("start = all\n", "")  # so that release 0.5 can be compared
 
     def start(self):
-        if self.depot.binary != lib.TWOFOLD:  # an earlier release
-            self.depot.config = self.depot.config.replace("keep_unread = yes\n", "")
         self.depot.start()
         ticket = self.depot.command("invite", "--group", "ops")
         self.operator("enroll", ticket, "--as", "depot", "--name", "ops").ends(lib.OK)

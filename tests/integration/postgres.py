@@ -134,6 +134,12 @@ def require_support():
         raise lib.Skip("this build has no PostgreSQL support")
 
 
+def load_dump(world: lib.World, server: Server, name: str = "postgres.sql") -> Server:
+    subprocess.run([program("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", "-f", world.path(name), server.url], check=True,
+                   stdout=subprocess.DEVNULL)
+    return server
+
+
 def set_database_clock(database: Server, error: int) -> None:
     database.sql("CREATE OR REPLACE FUNCTION twofold.now_ms() RETURNS bigint LANGUAGE sql "
                  f"RETURN floor((extract(epoch FROM clock_timestamp()) + {error}) * 1000)")

@@ -19,9 +19,9 @@ GPS = "cars/car1/gps"
 class Relay:
     """Keeps its port when it starts again."""
 
-    def __init__(self, world, name, config, binary=None):
+    def __init__(self, world, name, config, binary=None, address="127.0.0.1:0"):
         self.world, self.name, self.admin = world, name, admin.Admin(world, name)
-        self.address, self.config = "127.0.0.1:0", config
+        self.address, self.config = address, config
         self.start(binary)
 
     def start(self, binary=None):

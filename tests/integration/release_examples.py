@@ -1,4 +1,4 @@
-"""Runs the files of `twofold example` on loopback, after a test has saved or edited them as NAME.conf."""
+"""Runs the files of `twofold example` on loopback, after a test has saved them as NAME.conf."""
 import itertools
 import json
 import re
@@ -12,7 +12,7 @@ from releases import deliver, run
 
 from mqtt import wire  # release_surface has added tests/interop to the path
 
-NAMES = "depot vehicle mqtt-depot mqtt-vehicle group-relay member".split()
+NAMES = "depot vehicle mqtt-depot mqtt-vehicle group-relay member robot keeper".split()
 # The password is "secret".
 PASSWORDS = ("backend:$7$101$++haRl0/nL9O/7vC$z5SPFrbIqAPPOdkaKkf9sP0iK7uCz16b"
              "FGiS8hLA3ZDW5XmvN3iSjw9Jvn0kuELsYxQGk8RTESwkiPw6hrr+Wg==\n")
@@ -63,13 +63,13 @@ def run_fleet(world: lib.World) -> Node:
     return vehicle
 
 
-def run_mqtt_fleet(world: lib.World, *more_topics: str) -> Node:
+def run_mqtt_fleet(world: lib.World) -> Node:
     """Returns the depot."""
     Path(world.write("passwords", PASSWORDS)).chmod(0o600)
     depot = Node(world, "mqtt-depot", "mqtt-depot")
     vehicle = Node(world, "car2", "mqtt-vehicle", depot.invite("cars"))
     backend, device = depot.mqtt(username="backend", password="secret"), vehicle.mqtt()
-    for topic in "gps", "alarm/fire", *more_topics:
+    for topic in "gps", "alarm/fire":
         backend.subscribe("cars/car2/" + topic, qos=1)
         device.publish(topic, "up")
         backend.receive("cars/car2/" + topic, "up")

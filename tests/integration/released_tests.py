@@ -1,4 +1,4 @@
-"""Runs test scripts of a release, unedited, against this build (tests/compat/README.md)."""
+"""Runs test scripts of the last release, unedited, against this build (tests/compat/README.md)."""
 import os
 import re
 import shutil
@@ -11,10 +11,10 @@ import releases
 HANG = 600  # for a whole script, whose tests have their own limits
 
 
-def extract(world, release, packages=("python",)):
+def extract(world, packages=("python",)):
     """The release's scripts keep their own helpers and manual. The `packages` under test are this tree's."""
     source = Path(world.path("release"))
-    releases.extract(release, source, "README.md", "deploy", "tests/integration", "tests/interop")
+    releases.extract(source, "README.md", "deploy", "tests/integration", "tests/interop")
     for package in packages:
         shutil.rmtree(source / "deploy" / package)
         (source / "deploy" / package).symlink_to(Path(releases.ROOT, "deploy", package))
@@ -24,8 +24,8 @@ def extract(world, release, packages=("python",)):
     return source
 
 
-def run_script(world, release, script, excluded):
-    path = extract(world, release) / script
+def run_script(world, script, excluded):
+    path = extract(world) / script
     names = set(re.findall(r"(?m)^def (test_\w+)", path.read_text("utf-8")))
     assert excluded <= names, f"{script} has no {excluded - names}"
     run_cases(path, names - excluded)
@@ -47,13 +47,13 @@ def run_cases(path, names):
         raise lib.Skip("; ".join([out.splitlines()[-1], *missed]))
 
 
-def define(release, folder, scripts, exclusions):
+def define(folder, scripts, exclusions):
     """Returns the tests for lib.main: one for each script, and a skipped one for each exclusion.
     exclusions: the reasons, by "SCRIPT" or "SCRIPT:TEST"."""
     def running(script):
         def test(world):
             excluded = {name.split(":")[1] for name in exclusions if name.startswith(script + ":")}
-            run_script(world, release, f"tests/{folder}/{script}.py", excluded)
+            run_script(world, f"tests/{folder}/{script}.py", excluded)
         test.hang = HANG
         return test
 

@@ -221,7 +221,7 @@ def keeps_the_order_of_a_channel_in_both_layouts(world, names):
 
 def of_every_release_is_drained(world, names):
     """The spools of `pub`, from the fixtures. test_compat.py has those of the libraries."""
-    for commit in releases.ALL:
+    for commit in releases.ARCHIVES.values():
         for name in names:
             folder = Path(world.path(f"{commit}-{name}"))
             folder.mkdir()

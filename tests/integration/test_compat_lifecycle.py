@@ -24,7 +24,7 @@ def test_relay_of_this_build(world):
 
 
 def test_relay_of_the_last_release(world):
-    check(world, releases.binary(world, releases.LAST))
+    check(world, releases.binary(world))
 
 
 def test_100000_cycles_and_6000_seeds(world):

@@ -8,12 +8,14 @@ import random
 import socket
 from pathlib import Path
 
+import admin
 import group_site
 import lib
 import mesh
 import mirrors
 import postgres
 import push_site
+import release_clocks
 import release_cluster
 import release_copies
 import release_examples
@@ -21,6 +23,7 @@ import release_fleet
 import release_group
 import release_keepers
 import release_metered
+import release_named
 import release_outage
 import release_shared_spools
 import release_side_files
@@ -37,7 +40,7 @@ PATIENT = ("--connect-timeout", "1h")
 
 
 def old(world):
-    return releases.binary(world, releases.LAST)
+    return releases.binary(world)
 
 
 def using(binary):
@@ -455,6 +458,63 @@ def test_relays_of_both_releases_share_an_address_and_an_mqtt_session(world, sta
     for holder, taker in itertools.permutations(relays):
         holder.send("jobs", taker.name)
         release_fleet.receive(release_fleet.session(taker, "backend"), "jobs", taker.name).disconnect()
+
+
+def check_shared_store(world: lib.World, server: postgres.Server, binaries: tuple[str, str]) -> None:
+    """The first creates the schema. Each then restarts beside the other, and both restart in the opposite order."""
+    relays, count = {}, 0
+
+    def start(number: int) -> None:
+        relays[number] = start_relay(world, binaries[number], "--accept", "any", "--store", server.url,
+                                     data=f"relay{number}")
+
+    def check() -> None:
+        nonlocal count
+        for writer, reader in itertools.permutations(relays.values()):
+            sub = client(world, NEW, "sub", reader.uri, "c", "--durable", "d", "--from", "first", "-n", "10", key="sub")
+            client(world, NEW, "pub", writer.uri, "c", stdin=lines(count + 1, count + 10)).succeeds()
+            assert sub.ends(lib.OK)[0] == lines(count + 1, count + 10)
+            count += 10
+        for number, relay in relays.items():
+            assert admin.Admin(world, f"relay{number}").status()["ready"]
+            assert "older" not in relay.err.text(), relay.err.text()
+
+    start(0)
+    start(1)
+    check()
+    for restarting in (0,), (1,), (1, 0):
+        for number in restarting:
+            relays[number].kill()
+        for number in restarting:
+            start(number)
+        check()
+    assert client(world, NEW, "cat", relays[0].uri, "c").succeeds() == lines(1, count)
+
+
+@postgres.with_servers
+def test_this_relay_shares_the_postgres_store_of_a_released_relay(world, start_server):
+    check_shared_store(world, start_server("fsync = off"), (old(world), NEW))
+
+
+@postgres.with_servers
+def test_released_relay_shares_the_postgres_store_of_this_relay(world, start_server):
+    check_shared_store(world, start_server("fsync = off"), (NEW, old(world)))
+
+
+def test_named_channel_and_missing_address_are_remembered_by_a_downgraded_depot(world: lib.World) -> None:
+    check_exchange(world, release_named.Named, NEW, old(world))
+
+
+def test_named_channel_and_missing_address_are_remembered_by_an_upgraded_depot(world: lib.World) -> None:
+    check_exchange(world, release_named.Named, old(world), NEW)
+
+
+def test_upgraded_vehicle_takes_its_time_from_a_downgraded_depot(world: lib.World) -> None:
+    check_exchange(world, release_clocks.Clocks, NEW, old(world))
+
+
+def test_downgraded_vehicle_takes_its_time_from_an_upgraded_depot(world: lib.World) -> None:
+    check_exchange(world, release_clocks.Clocks, old(world), NEW)
 
 
 def test_unread_messages_wait_at_a_downgraded_depot(world: lib.World) -> None:

@@ -50,7 +50,7 @@ class Fleet:
     """The publishers and subscribers stay at the old release, and run throughout."""
 
     def __init__(self, world, store, depots):
-        self.world, self.old, self.sent = world, releases.binary(world, releases.LAST), 0
+        self.world, self.old, self.sent = world, releases.binary(world), 0
         self.depots = [Relay(world, f"depot{n}", self.old, store + RULES) for n in range(depots)]
         self.client("enroll", self.invite("alice", "--group", "ops"), "--as", "depot").ends(lib.OK)
         self.cars = [Relay(world, name, self.old, SMALL + VEHICLE.format(ticket=self.invite(name)))

@@ -4,7 +4,7 @@ import machine
 import postgres_history as history
 import python_package
 import releases
-from postgres import cat, objects, with_servers
+from postgres import cat, load_dump, objects, with_servers
 
 ONE = "cars/0/0/0"
 FIRST_PAGE = 32
@@ -83,22 +83,19 @@ def test_search_is_exact_and_cheap_near_the_first_message(world, start):
 
 
 @with_servers
-def test_release_0_5_shares_the_database_with_either_version_of_the_functions(world, start):
-    server = start(SETTINGS)
-    old = lib.Relay([releases.binary(world, releases.RELEASE_0_5), "relay", "--listen", "127.0.0.1:0", "--print-uri",
-                     "--accept", "any", "--data", world.path("old"), "--store", server.url], world.env)
-    world.programs.append(old)
+def test_functions_of_release_0_5_work_until_the_owner_replaces_them(world, start):
+    releases.unpack(world, releases.ARCHIVES["0_5"])
+    server = load_dump(world, start(SETTINGS))
     fill(server, 1, 2000)
     version = server.sql("SELECT version FROM twofold.store")
     server.sql("CREATE ROLE guest LOGIN; GRANT USAGE ON SCHEMA twofold TO guest; "
                "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA twofold TO guest")
-    guest = world.relay("--store", server.url.replace("user=postgres", "user=guest"), data="guest")
+    guest = world.relay("--store", server.url.replace("user=postgres", "user=guest"), "--accept", "any", data="guest")
     assert rows_for_one_message(world, server, guest, 1) >= 512
-    owner = world.relay("--store", server.url)
+    owner = world.relay("--store", server.url, "--accept", "any")
     assert rows_for_one_message(world, server, guest, 1000) < 100
-    assert rows_for_one_message(world, server, old, 1000) >= 512
-    world.pub(old.uri, ONE, "last").succeeds()
-    assert cat(world, old, ONE) == cat(world, owner, ONE) == (b"x" * history.BODY + b"\n") * 2000 + b"last\n"
+    world.pub(guest.uri, ONE, "last").succeeds()
+    assert cat(world, guest, ONE) == cat(world, owner, ONE) == (b"x" * history.BODY + b"\n") * 2000 + b"last\n"
     assert server.sql("SELECT version FROM twofold.store") == version
 
 
@@ -119,5 +116,4 @@ def test_copy_joins_short_blocks(world, start):
     assert cat(world, world.relay("--store", server.url), "c/7").split() == [b"%d" % n * 500 for n in range(rounds)]
 
 
-releases.allow_build_time({name: test for name, test in globals().items() if "0_5" in name})
 lib.main(globals())

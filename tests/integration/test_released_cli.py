@@ -3,10 +3,9 @@
 # takes long
 import lib
 import released_tests
-import releases
 
 SCRIPTS = """test_channel test_check test_cli test_config test_durable test_patterns test_remote
     test_blocking test_library_programs test_python""".split()
 EXCLUSIONS = {}
 
-lib.main(released_tests.define(releases.LAST, "integration", SCRIPTS, EXCLUSIONS))
+lib.main(released_tests.define("integration", SCRIPTS, EXCLUSIONS))

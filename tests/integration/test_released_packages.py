@@ -16,11 +16,11 @@ CASES = {"test_ticket_enrolls_and_an_unknown_key_is_refused", "test_lent_object_
 
 
 def test_released_packages_run_on_this_library(world):
-    released_tests.run_cases(released_tests.extract(world, releases.LAST) / SCRIPT, CASES)
+    released_tests.run_cases(released_tests.extract(world) / SCRIPT, CASES)
 
 
 def test_released_programs_run_on_these_packages(world):
-    released_tests.run_cases(released_tests.extract(world, releases.LAST, ("python", *LANGUAGES)) / SCRIPT, CASES)
+    released_tests.run_cases(released_tests.extract(world, ("python", *LANGUAGES)) / SCRIPT, CASES)
 
 
 releases.allow_build_time(globals())  # each compiles the three packages

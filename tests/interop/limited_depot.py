@@ -84,7 +84,7 @@ class Depot(Fleet):
 
     def run_last_release(self, node):
         """In place of a node that has stopped."""
-        node.relay = lib.Relay([releases.binary(self.world, releases.LAST), "relay", "--print-uri", "--data",
+        node.relay = lib.Relay([releases.binary(self.world), "relay", "--print-uri", "--data",
                                 self.world.path(node.data), "-c", node.save(), *node.options], self.world.env)
         self.world.programs.append(node.relay)
 

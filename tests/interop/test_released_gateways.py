@@ -5,10 +5,9 @@ import websocket  # noqa: F401
 
 import lib
 import released_tests
-import releases
 
 SCRIPTS = """test_mqtt_access test_mqtt_connect test_mqtt_publish test_mqtt_retained test_mqtt_sessions
     test_websocket_access test_websocket_frames test_websocket_tokens""".split()
 EXCLUSIONS = {}
 
-lib.main(released_tests.define(releases.LAST, "interop", SCRIPTS, EXCLUSIONS))
+lib.main(released_tests.define("interop", SCRIPTS, EXCLUSIONS))

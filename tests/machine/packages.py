@@ -25,7 +25,7 @@ def current(world: lib.World) -> Path:
 def last_release(world: lib.World) -> Path:
     """It runs only until the upgrade, so it is built without optimization, which is quicker."""
     def build(folder: Path) -> None:
-        releases.extract(releases.LAST, world.path("release"))
+        releases.extract(world.path("release"))
         date = finish(start(world, "git", "-C", cache.ROOT, "log", "-1", "--format=%ct", releases.LAST)).strip()
         finish(start(world, "env", f"SOURCE_DATE_EPOCH={date}", "DEB_BUILD_OPTIONS=terse noopt",
                      "release/deploy/build-packages", folder))
