@@ -147,23 +147,18 @@ def test_local_overrides_the_environment_where_it_would_be_one_argument_too_many
     ])
 
 
-def test_ambiguous_local_stays_a_name_and_the_suggested_form_works(world):
+def test_local_names_the_relay_whatever_the_variable_says(world):
     local = start_local_relay(world)
     other = world.env["TWOFOLD_URI"] = world.relay("--accept", "local", data="other").uri
-    for command, rest, output in [(["pub"], ["readings"], b""),
-                                  (["sub"], ["readings", "--from", "first", "-n", "2"], b"1\n2\n"),
-                                  (["channel", "ls"], [], b"readings"),
-                                  (["call"], ["echo", "m"], b"")]:
-        ambiguous = world.twofold(*command, local, *rest, stdin=subprocess.PIPE)  # no input has come yet
-        form = ambiguous.err.wait_match(r"warning: .* run `(.*) \.\.\.`")[1].decode().split()
-        form[form.index("twofold")] = lib.TWOFOLD
-        world.programs.append(lib.Program(form + rest, b"1\n2\n", world.env))
-        assert output in world.programs[-1].ends(OK)[0]
-        if command == ["pub"]:
-            ambiguous.ends(OK)
+    world.twofold("pub", local, "readings", stdin=b"1\n2\n").succeeds()
+    assert world.twofold("sub", local, "readings", "--from", "first", "-n", "2").succeeds() == b"1\n2\n"
+    assert b"readings" in world.twofold("channel", "ls", local).succeeds()
+    assert "needs a URI and a channel" in world.twofold("cat", local).ends(USAGE)[1]
     world.twofold("pub", other, local, "explicit").succeeds()
-    assert world.twofold("cat", local).succeeds() == b"readings\nexplicit\n"
+    assert world.twofold("cat", other, local).succeeds() == b"explicit\n"
     world.twofold("pub", "local:news", "not a port").succeeds()
+    assert world.twofold("cat", other, "local:news").succeeds() == b"not a port\n"
+    assert b"local:news" in world.twofold("channel", "ls", "local?news").succeeds()
 
 
 def test_pubkey_uses_the_default_key_unless_stdin_is_redirected(world):
