@@ -15,11 +15,7 @@ __attribute__((format(printf, 2, 3))) static void add(tf_lab_notes *notes, const
 static void add_warnings(tf_lab_notes *notes, const tf_scenario_errors *warnings)
 {
     for (unsigned i = 0; i < warnings->count && i < TF_SCENARIO_ERRORS_MAX; i++) {
-        if (warnings->list[i].line == TF_SCENARIO_NOW) {
-            add(notes, "warning: --now refused an event: %s", warnings->list[i].text);
-        } else {
-            add(notes, "warning: line %u: %s", warnings->list[i].line, warnings->list[i].text);
-        }
+        add(notes, "warning: --now refused an event: %s", warnings->list[i].text);
     }
     if (warnings->count > TF_SCENARIO_ERRORS_MAX) {
         add(notes, "warning: and %u more", warnings->count - TF_SCENARIO_ERRORS_MAX);

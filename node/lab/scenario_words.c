@@ -22,7 +22,7 @@ static const struct {
     [TF_UNIT_BYTES] = {"a size such as 200, 64KiB or 1MB",
                        tf_size_units,
                        {{1, {"B"}}, {1000, {"kB"}}, {1024, {"KiB"}}, {1000000, {"MB"}}, {1048576, {"MiB"}}}},
-    [TF_UNIT_COUNT] = {"a number", tf_count_units, {{1, {""}}}},
+    [TF_UNIT_COUNT] = {"a whole number", tf_count_units, {{1, {""}}}},
     [TF_UNIT_PER_SECOND] = {"a rate such as 500/s", NULL, {{1000, {"/s"}}}},
 };
 
@@ -89,14 +89,6 @@ static bool is_bare_fraction(const char *word)
     return point != NULL && !has_unit && strpbrk(point, "123456789") != NULL;
 }
 
-static void warn_of_fraction(tf_scenario_parser *p, const char *what, const char *word, tf_scenario_unit which,
-                             uint64_t value)
-{
-    tf_scenario_parser warner = {.errors = &p->s->warnings, .line = p->line};
-    tf_scenario_error(&warner, "%s %.40s: a fraction without a unit is read as %" PRIu64 "; expected %s", what, word,
-                      value, which == TF_UNIT_COUNT ? "a whole number" : kinds[which].example);
-}
-
 bool tf_scenario_take_number(tf_scenario_parser *p, const char *what, tf_scenario_unit which, const uint64_t range[2],
                              uint64_t *out)
 {
@@ -110,17 +102,14 @@ bool tf_scenario_take_number(tf_scenario_parser *p, const char *what, tf_scenari
         tf_scenario_error(p, "%s %s: expected %s", what, word, kinds[which].example);
         return false;
     }
-    if (is_bare_fraction(word) && p->event != NULL) { /* only files must stay valid */
-        tf_scenario_error(p, "%s %.40s: a fraction needs a unit; expected %s", what, word, kinds[which].example);
+    if (is_bare_fraction(word)) {
+        tf_scenario_error(p, "%s %.40s: a fraction without a unit; expected %s", what, word, kinds[which].example);
         return false;
     }
     if (err != TF_OK || *out < range[0] || *out > range[1]) {
         bool is_low = err == TF_OK && *out < range[0];
         tell_bound(p, what, word, which, range[is_low ? 0 : 1], is_low);
         return false;
-    }
-    if (is_bare_fraction(word)) {
-        warn_of_fraction(p, what, word, which, *out);
     }
     return true;
 }

@@ -128,21 +128,21 @@ def test_now_refuses_an_invalid_event_and_needs_a_lab(world):
 
 
 def test_every_report_has_the_notes_and_warnings(world):
-    text = NODES + "client a exec true\n[route both]\nloss 0.5\ndelay 0.0\n[timeline]\nat 1h for 0.8 both cut\n"
+    text = NODES + "client a exec ! twofold-lab --now 'both cot'\n[timeline]\nat 1h for 1s both cut\n"
     notes = report(world, text)["notes"]
-    beginnings = ["warning: line 7: loss 0.5: a fraction without a unit is read as 0", "warning: line 10: for 0.8",
-                  "note: the programs exited before the end", "note: a sent nothing through its faults"]
+    beginnings = ["warning: --now refused an event", "note: the programs exited before the end",
+                  "note: a sent nothing through its faults"]
     assert len(notes) == len(beginnings) and all(map(str.startswith, notes, beginnings)), notes
     table = start(world, text, "--junit", world.path("junit"), "--svg", world.path("svg")).ends(lib.OK)[0].decode()
     files = ["".join(ElementTree.parse(world.path(name)).getroot().itertext()) for name in ("junit", "svg")]
     assert all(note in form for note in notes for form in (table, *files)), (table, files)
-    assert ".scenario:7: warning: loss 0.5" in start(world, text, "--check").ends(lib.OK)[1]
     assert report(world, text, "namespaces")["notes"] == notes
 
 
 def test_impossible_scenarios_are_refused_with_a_remedy(world):
     world.write("member.conf", manual.example("member"))
     for text, words in (("relay b shares depot\nclient a exec true", "'exec' cannot be combined with 'shares'"),
+                        ("client a\n[route both]\nloss 0.5", ".scenario:7: loss 0.5: a fraction without a unit"),
                         ("client a background", "'background' needs 'exec"),
                         ("client a config member.conf", "[mesh] list = team")):
         assert words in start(world, NODES + text, "--check").ends(lib.BAD_CONFIG)[1]
