@@ -263,11 +263,12 @@ def test_new_key_at_a_named_path_is_reported(world):
     client.finish()
     assert client.err.text() == "twofold: c.key did not exist; created a new key there\n"
     _, err = python_package.start(world, "-c", f"""import logging, twofold
-twofold.connect({relay.uri!r}, identity="durable.key").subscribe("c", durable="d")
+twofold.connect({relay.uri!r}, identity="plain.key")
+twofold.connect({relay.uri!r}, identity="meant.key", create_key=True)
 logging.basicConfig()
-for name in ("durable.key", "logged.key"):
+for name in ("plain.key", "logged.key"):
     twofold.connect({relay.uri!r}, identity=name)""").ends(lib.OK)
-    assert [line.split("/")[-1].split()[0] for line in err.splitlines()] == ["durable.key", "logged.key"], err
+    assert [line.split("/")[-1].split()[0] for line in err.splitlines()] == ["plain.key", "logged.key"], err
 
 
 def test_input_that_is_probably_misread_is_reported(world):
