@@ -256,21 +256,13 @@ def test_topics_that_are_meant_to_be_local_cause_no_warning(world):
         world.twofold("channel", "delete", car.start().uri, channel).ends(lib.OK)
 
 
-def test_older_file_warns_only_of_pushed_topics_that_a_change_has_diverted(world):
+def test_topics_are_stranded_also_if_the_bridge_has_no_max_age(world):
     fleet = Fleet(world, None)
     car = Node(world, "car1", "mqtt-vehicle")
     car.text = car.text.replace("TICKET", fleet.invite("car1", "--group", "cars"))
     car.text = car.text.replace("peer = depot\nmax_age = 365d\n", "peer = depot\n").replace('"#"', '"gps/#"')
-    backend = fleet.backend("cars/#")
-    car.start().upload("cabin", ["local"])
-    car.edit('[topic "gps/#"]', '[topic "door/#"]\nchannel = up/data\n[topic "gps/#"]')
-    car.stop().start().upload("gps", ["sent"])
-    backend.receive("cars/car1/gps", "sent")
-    fleet.wait_row("car1", warnings=[])
-    car.edit('"gps/#"', '"gsp/#"')
-    car.upload("gps", ["stranded"])
+    car.start().upload("cabin", ["stranded"])
     fleet.wait_row("car1", warnings=["mqtt_stranded"])
-    car.edit('"gsp/#"', '"gps/#"')
     car.stop().start().relay.err.wait_for("event=mqtt_stranded channel=mqtt")
 
 

@@ -221,34 +221,6 @@ bool tf_mqtt_routes_may_strand(const tf_mqtt_routes *routes, tf_slice channel)
     return stores_in(last_of(routes), channel) ? !covers_all : is_named;
 }
 
-/* A topic that the section's filter matches. */
-static tf_slice sample_of(const section *s, uint8_t room[TF_CONFIG_FILTER_MAX])
-{
-    for (size_t i = 0; i < s->filter_len; i++) {
-        const bool is_wildcard = s->filter[i] == '+' || s->filter[i] == '#';
-        room[i] = is_wildcard ? '?' : s->filter[i];
-    }
-    return tf_slice_of(room, s->filter_len);
-}
-
-bool tf_mqtt_routes_divert(const tf_mqtt_routes *before, const tf_mqtt_routes *after, tf_slice channel)
-{
-    const tf_mqtt_routes *both[] = {before, after};
-    uint8_t room[TF_CONFIG_FILTER_MAX];
-    for (size_t i = 0; i < 2; i++) {
-        for (const section *s = both[i]->sections; s != last_of(both[i]); s++) {
-            const tf_slice topic = sample_of(s, room);
-            const section *then = section_for(before, topic);
-            const bool has_moved_here = stores_in(section_for(after, topic), channel) && !stores_in(then, channel);
-            if (has_moved_here &&
-                tf_mqtt_routes_is_bridged(after, tf_slice_of(then->target.bytes, then->target.len), topic)) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
 /* -- reading ------------------------------------------------------------------------------------------------------- */
 
 size_t tf_mqtt_routes_channel_count(const tf_mqtt_routes *routes)

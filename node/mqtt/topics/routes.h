@@ -97,9 +97,6 @@ tf_slice tf_mqtt_routes_channel(const tf_mqtt_routes *routes, size_t index);
 bool tf_mqtt_routes_find_channel(const tf_mqtt_routes *routes, tf_slice channel, size_t *index);
 /* Whether a mistyped section can lead publishes to this channel: by its name, or for the default channel by a filter. */
 bool tf_mqtt_routes_may_strand(const tf_mqtt_routes *routes, tf_slice channel);
-/* Whether the change from one set of sections to the other leads topics from a bridged channel to this one. It tries one
- * topic for each section. */
-bool tf_mqtt_routes_divert(const tf_mqtt_routes *before, const tf_mqtt_routes *after, tf_slice channel);
 /* False only if no message of the channel can match this valid filter, which has no $share/GROUP/. */
 bool tf_mqtt_routes_can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter);
 /* Also tells whether that needs earlier sections. */

@@ -1,17 +1,12 @@
 #include "node/mqtt/topics/stranded.h"
 
-#include <xxhash.h>
-
 #include "node/hub/hub_retention.h"
-#include "node/hub/pattern_cursor.h"
 #include "node/hub/readers.h"
 #include "node/runtime/inspect.h"
-#include "node/runtime/local_hub.h"
 #include "node/runtime/warnings.h"
 #include "node/sys/edge_mem.h"
 #include "proto/amounts.h"
 
-#define NOTE_SEED 0x737472616e64u  /* any number that sets these keys apart from those of other notes */
 #define LOOK_EVERY (2 * TF_SECOND) /* so that the warning follows the mistake while its author is watching */
 
 typedef struct survey {
@@ -28,41 +23,6 @@ static const tf_mqtt_routes *routes_at(const tf_mqtt_eras *eras, size_t index)
     const tf_mqtt_past *past = tf_mqtt_eras_past(eras);
     return index < past->count ? past->eras[index].routes : tf_mqtt_eras_current(eras);
 }
-
-/* -- mistake or intention ------------------------------------------------------------------------------------------ */
-
-/* Only a change that this release has seen counts. A note remembers it. */
-static bool has_taken_bridged_topics(const survey *s, tf_slice channel)
-{
-    tf_hub *hub = tf_local_hub_enter(s->host->node);
-    const uint64_t key = XXH3_64bits_withSeed(channel.data, channel.len, NOTE_SEED);
-    const size_t now = tf_mqtt_eras_past(s->eras)->count;
-    const bool has_just_changed = now > 0 && !tf_mqtt_eras_are_saved(s->eras);
-    if (has_just_changed && tf_mqtt_routes_divert(routes_at(s->eras, now - 1), routes_at(s->eras, now), channel)) {
-        tf_hub_note_add(hub, key, (tf_store_cursor){.next = 1});
-    }
-    tf_store_cursor note;
-    return tf_hub_note_find(hub, key, &note);
-}
-
-static bool has_bridge_with_max_age(const tf_config *config)
-{
-    for (size_t i = 0; i < config->bridge_count; i++) {
-        if (config->bridges[i].max_age != 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* A file of release 0.6 may keep topics local without saying so, and must not raise an alert for them. That release
- * refuses a bridge's max_age. */
-static bool is_likely_mistake(const survey *s, tf_slice channel)
-{
-    return has_taken_bridged_topics(s, channel) || has_bridge_with_max_age(s->host->config);
-}
-
-/* -- messages ------------------------------------------------------------------------------------------------------ */
 
 /* A channel that a peer pulls needs no push. A push to a broker passes other topics without sending them, so beside one,
  * only the stored cursors of the other pushes count. */
@@ -102,8 +62,7 @@ static void look_at(survey *s, tf_slice channel)
 {
     char name[TF_CHANNEL_NAME_MAX + 1] = "";
     memcpy(name, channel.data, channel.len);
-    const bool is_stranded = was_ever_exposed(s->eras, channel) && tf_config_is_stranded(s->host->config, name);
-    if (!is_stranded || !is_likely_mistake(s, channel)) {
+    if (!was_ever_exposed(s->eras, channel) || !tf_config_is_stranded(s->host->config, name)) {
         return;
     }
     const uint64_t messages = count_unsent(tf_node_inspect(s->host->node).hub, channel);
