@@ -5,7 +5,7 @@
 #include "paths/link_private.h"
 
 #define CHALLENGE_SPACINGS 3u          /* both ends send challenges, and each is answered */
-#define HANDSHAKE_TOKEN 0u             /* in a RESPONSE; earlier releases ignore a token that they do not await (W8) */
+#define HANDSHAKE_TOKEN 0u             /* in a RESPONSE (W8) */
 
 size_t tf_link_datagram_find(const tf_link *link, uint64_t number)
 {

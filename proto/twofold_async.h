@@ -1,4 +1,4 @@
-/* libtwofold's asynchronous client: a connection to one relay, with its own thread. Since release 0.7.
+/* libtwofold's asynchronous client: a connection to one relay, with its own thread.
  *
  *     tf_async *client;
  *     const tf_event *event;
@@ -38,7 +38,7 @@ enum {
     TF_EVENT_DONE = 40,    /* cookie, and the fields that its function names */
     TF_EVENT_FAILED = 41,  /* cookie, code, text; sent: 1 if the message may yet be stored, or the call may have run */
     TF_EVENT_STOPPED = 42, /* the last event. code, text and sent, unless it follows a close that finished all work */
-    TF_EVENT_WARNING = 43  /* code, and a text to log. Since release 0.8 */
+    TF_EVENT_WARNING = 43  /* code, and a text to log */
 };
 
 /* == Connection ==================================================================================================== */
@@ -47,7 +47,7 @@ enum {
  * is reached. If that request fails, or the relay later refuses the key, the client stops. With the option
  * stop_when_refused set to no, it keeps dialling after a refusal.
  *   wait      no (default with a spool): the outcome comes without the relay
- *   warnings  yes: also report TF_EVENT_WARNING. Since release 0.8
+ *   warnings  yes: also report TF_EVENT_WARNING
  * A relay "local" that does not run is an error, unless there is a timeout or the client does not wait.
  *
  * These events have the cookie 0:
@@ -91,7 +91,7 @@ void tf_async_free(tf_async *client);
  * A channel's messages keep the order of their calls. They wait in the client while there is no route or no room. Beyond
  * 64 MiB for one channel, or 1 GiB for all, they fail with "overloaded".
  *   wait_for_room  yes: it takes its place beyond those limits too, up to 2 GiB for all. Publish more after a
- *                  TF_EVENT_ROOM with its cookie, or after its outcome if that comes first. Since release 0.8 */
+ *                  TF_EVENT_ROOM with its cookie, or after its outcome if that comes first */
 TF_MUST_CHECK tf_err tf_async_publish(tf_async *client, const char *channel, const void *body, size_t len,
                                       const tf_async_request *request);
 
@@ -157,15 +157,15 @@ typedef struct tf_batch_item {
     uint64_t cookie;
 } tf_batch_item;
 /* Like tf_peer_send, but the messages share one sync of a spool. The result applies to the first *handled of them, at
- * least one; pass the others again. Since release 0.8. */
+ * least one; pass the others again. */
 TF_MUST_CHECK tf_err tf_peer_send_batch(tf_peer *peer, const char *channel, const tf_batch_item *items, size_t count,
                                         size_t *handled);
 
 /* A takeover discards the messages that wait in the node. After this call, its TF_EVENT_ENDED also passes a pause, so
- * that a program can discard those in its own buffer. Since release 0.8. */
+ * that a program can discard those in its own buffer. */
 void tf_sub_expedite_takeover(tf_sub *sub);
 /* For a warning after tf_sub_done: the seq of an unfinished message that has held the position 100 messages back for a
- * minute, or does so while the program closes. It reports one for each channel, and otherwise 0. Since release 0.8. */
+ * minute, or does so while the program closes. It reports one for each channel, and otherwise 0. */
 uint64_t tf_sub_overdue(tf_sub *sub, const char *channel, bool is_closing);
 
 TF_PUBLIC_END

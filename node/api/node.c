@@ -148,7 +148,22 @@ static tf_err create(tf_node **out, const attachment *state, const tf_named_valu
     return err == TF_OK ? err : tf_fail(err, "%s", why);
 }
 
-tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list options)
+static tf_log_level level_of(const tf_named_value *option)
+{
+    return option->text != NULL ? (tf_log_level)option->number : TF_LOG_WARN;
+}
+
+/* Without a callback, only the option turns the log on. */
+static tf_err open_log(attachment *state, const tf_named_value *option, tf_log_callback *callback, void *user)
+{
+    if (callback != NULL) {
+        return tf_fail_if(tf_log_new_callback(&state->log, level_of(option), callback, user));
+    }
+    const tf_log_config config = {.level = level_of(option), .fd = STDERR_FILENO};
+    return option->text != NULL ? tf_fail_if(tf_log_new(&state->log, &config)) : TF_OK;
+}
+
+static tf_err open_node(tf_node **out, const char *uri, tf_options_list options, tf_log_callback *callback, void *user)
 {
     tf_named_value values[NODE_OPTIONS];
     tf_named_value numbers[LIMIT_COUNT];
@@ -166,10 +181,7 @@ tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list opti
     }
     uri = values[NODE_REMOTE].text != NULL ? values[NODE_REMOTE].text : uri;
     tf_err err = load_identity(state, values[NODE_IDENTITY].text, &values[NODE_CREATE_KEY], uri);
-    if (err == TF_OK && values[NODE_LOG].text != NULL) {
-        const tf_log_config log = {.level = (tf_log_level)values[NODE_LOG].number, .fd = STDERR_FILENO};
-        err = tf_fail_if(tf_log_new(&state->log, &log));
-    }
+    err = err != TF_OK ? err : open_log(state, &values[NODE_LOG], callback, user);
     err = err != TF_OK ? err : create(out, state, values, &limits);
     if (err != TF_OK) {
         free_attachment(&state->base);
@@ -179,20 +191,29 @@ tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list opti
     return TF_OK;
 }
 
+tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list options)
+{
+    return open_node(out, uri, options, NULL, NULL);
+}
+
 tf_log_level tf_node_log_level(tf_options_list options)
 {
     tf_named_value values[NODE_OPTIONS];
-    const bool is_set = tf_named_read(options, tf_node_option_table, values) == TF_OK && values[NODE_LOG].text != NULL;
-    return is_set ? (tf_log_level)values[NODE_LOG].number : TF_LOG_WARN;
+    return tf_named_read(options, tf_node_option_table, values) == TF_OK ? level_of(&values[NODE_LOG]) : TF_LOG_WARN;
 }
 
-tf_err tf_node_open(tf_node **out, tf_options_list options)
+tf_err tf_node_open_with_log(tf_node **out, tf_options_list options, tf_log_callback *callback, void *user)
 {
     if (out == NULL) {
         return tf_fail_if(TF_ERR_USAGE);
     }
     tf_err err = tf_named_check(options, (const tf_named *const[]){tf_node_option_table, tf_limit_option_table, NULL});
-    return err != TF_OK ? err : tf_node_open_checked(out, NULL, options);
+    return err != TF_OK ? err : open_node(out, NULL, options, callback, user);
+}
+
+tf_err tf_node_open(tf_node **out, tf_options_list options)
+{
+    return tf_node_open_with_log(out, options, NULL, NULL);
 }
 
 tf_err tf_node_set(tf_node *node, const char *name, const char *value)

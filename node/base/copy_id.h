@@ -51,8 +51,7 @@ static inline uint64_t tf_copy_id_time(tf_slice id, uint64_t time_ms)
     return source.seq != 0 ? source.time_ms & ~TF_COPY_ID_CORRECTS : time_ms;
 }
 
-/* A copy is stored and mirrored with its metadata inside this object. Release 0.4 does not know the client id, and skips
- * the message because of the invalid topic. All other readers get the original metadata. */
+/* A copy is stored and mirrored with its metadata inside this object. Readers get the original metadata. */
 #define TF_COPY_WRAPPER "{\"topic\":\"\",\"copy\":"
 #define TF_COPY_WRAPPER_LEN (sizeof(TF_COPY_WRAPPER) - 1)
 

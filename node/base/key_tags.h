@@ -5,7 +5,7 @@
 
 #include "proto/types.h"
 
-#define TF_KEY_TAG_LEN 2u /* eight must fit into an enrollment request that release 0.3 accepts */
+#define TF_KEY_TAG_LEN 2u /* eight must fit into an enrollment request */
 
 typedef struct tf_key_tags {
     size_t len;

@@ -13,8 +13,8 @@ bool tf_cursor_name_is_valid(tf_slice name);
 bool tf_channel_name_is_valid(tf_slice name);
 /* The channel of a table (node/hub/hub_table.h): '$' and a channel name. No client can name it. */
 bool tf_table_name_is_valid(tf_slice name);
-/* Two hexadecimal digits and this suffix name a channel of pattern cursors (node/hub/pattern_cursor.h). Releases 0.2 and
- * 0.3 take it for an empty archive, which they never create, mirror or subscribe to, so it needs no new store format. */
+/* Two hexadecimal digits and this suffix name a channel of pattern cursors (node/hub/pattern_cursor.h). To a store,
+ * it is an empty archive. */
 #define TF_PATTERN_SHARD_SUFFIX "~patterns~archive.0"
 bool tf_name_is_pattern_shard(tf_slice name);
 /* A table or a shard of pattern cursors. It is neither listed nor counted. */

@@ -199,7 +199,7 @@ static int too_long(void)
     return tf_usage("call", "the body is longer than %u bytes", TF_BODY_MAX);
 }
 
-/* False: the timeout has passed. For a body of `-` it starts after the input, as released scripts expect. */
+/* False: the timeout has passed. For a body of `-` it starts after the input. */
 static bool await_input(const call *c, int fd)
 {
     const tf_time end = c->file != NULL ? tf_cli_deadline(&c->cli) : TF_NEVER;

@@ -9,9 +9,9 @@
 #define TIME_MAX ((int64_t)1 << 60)                   /* so that differences cannot overflow */
 #define RELAY_LIFE_MS ((int64_t)7 * 24 * 3600 * 1000) /* as long as the registry lists its address */
 #define TOTAL_MAX ((uint64_t)1 << 53)                 /* exact in JavaScript */
-#define REVISION 4                                    /* release 0.4 skips the totals; 0.5 to 0.7 some warnings */
-#define WARNINGS_SHIFT 3                              /* in the flags of the facts, where release 0.4 ignores them */
-#define FLAG_WARNINGS 15u                             /* those of release 0.5; the flags have no room for more */
+#define REVISION 4                                    /* see tf_table_rules */
+#define WARNINGS_SHIFT 3                              /* in the flags of the facts */
+#define FLAG_WARNINGS 15u                             /* the flags have no room for more */
 
 enum { ITEM_RELAY = 1, ITEM_NOTE, ITEM_REMOVAL, ITEM_REFUSAL, ITEM_TOTALS };
 
@@ -150,7 +150,7 @@ static void read_facts(tf_reader *r, tf_presence_facts *out)
     read_text(r, out->report.reason, sizeof(out->report.reason));
 }
 
-/* They end a note or a row, where release 0.5 ignores them. */
+/* They end a note or a row. */
 static void write_more_warnings(tf_writer *w, const tf_presence_facts *facts)
 {
     const unsigned more = facts->report.warnings & ~FLAG_WARNINGS;

@@ -72,7 +72,7 @@ static int64_t now_ms(const tf_presence_node *p)
     return tf_hub_store_time(p->view.hub, tf_edge_wall_ms());
 }
 
-/* Releases before 0.3 cannot use a store that has a table, so this one must not be the first. */
+/* A relay that has never invited anyone has no fleet to record. */
 static bool is_in_use(const tf_presence_node *p)
 {
     return tf_hub_has_table(p->view.hub, tf_slice_str("$registry"));

@@ -84,7 +84,7 @@ void tf_registry_node_freshen(const tf_registry_node *registry, tf_registry_peer
 void tf_registry_node_note_keys(tf_registry_node *registry, const tf_node_id *peer, const tf_key_tags *keys);
 tf_key_tags tf_registry_node_saved_keys(const tf_registry_node *registry, const tf_node_id *peer);
 /* Sets the HOST:PORT of this relay; empty: none. It is registered as soon as the table exists, and kept fresh.
- * A relay with a previous key registers under that one, which peers of every release can dial. */
+ * A relay with a previous key registers under that one, which all its peers know. */
 void tf_registry_node_set_address(tf_registry_node *registry, tf_slice address);
 /* True if this relay has written its registration since it started. */
 bool tf_registry_node_has_registered(const tf_registry_node *registry, tf_registry_relay *out);

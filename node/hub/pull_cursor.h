@@ -1,6 +1,6 @@
 /* The position of a bridge's pull belongs to the peer's name and the pull's target. It is stored as an ordinary cursor
- * of the peer's key (readers.h), which is also how release 0.3 finds it. When the section or the key changes, the new
- * cursor takes the place of the old one. Pure. */
+ * of the peer's key (readers.h). When the section or the key changes, the new cursor
+ * takes the place of the old one. Pure. */
 #ifndef TF_NODE_HUB_PULL_CURSOR_H
 #define TF_NODE_HUB_PULL_CURSOR_H
 

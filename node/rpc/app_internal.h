@@ -19,7 +19,6 @@ typedef struct tf_app_held {
     size_t holds;    /* of the application */
     size_t events;   /* that name it */
     size_t revoked;  /* REVOKED events of it that wait */
-    bool decided;    /* a promise of the application's own */
     bool settled;    /* a promise: the router holds it no more, SETTLED waits, */
     bool told;       /* or was pulled */
     tf_record *kept; /* its record, so that it can be called and passed until then; NULL: not kept */

@@ -222,26 +222,6 @@ void tf_hub_app_free(tf_rpc *rpc)
     tf_free(rpc->mem, rpc->app, sizeof(*rpc->app));
 }
 
-tf_err tf_hub_promise_new(tf_rpc *rpc, void *user, tf_local *out)
-{
-    tf_app_held *held = NULL;
-    tf_err err = new_held(rpc, &held);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_local promise = tf_router_new_promise(rpc->router);
-    if (promise == TF_LOCAL_NONE) {
-        tf_free(rpc->mem, held, sizeof(*held));
-        return TF_ERR_NOMEM;
-    }
-    add_held(rpc, held, promise);
-    held->holds = 1;
-    held->user = user;
-    held->decided = true;
-    *out = promise;
-    return TF_OK;
-}
-
 /* -- what it does -------------------------------------------------------------------------------------------------- */
 
 tf_err tf_hub_call(tf_rpc *rpc, tf_time now, const tf_router_send *send, void *user, tf_local *result)
@@ -282,17 +262,9 @@ static bool is_promise(const tf_rpc *rpc, const tf_answer *answer)
 tf_err tf_hub_resolve(tf_rpc *rpc, tf_time now, const tf_answer *answers, size_t count)
 {
     tf_hub_clock(rpc, now);
-    tf_err err = count == 1 && is_promise(rpc, answers)
-                     ? tf_router_resolve_like(rpc->router, now, answers->promise, answers->object.local)
-                     : tf_router_resolve(rpc->router, now, answers, count);
-    for (size_t i = 0; err == TF_OK && i < count; i++) {
-        tf_app_held *held = tf_hub_app_find(rpc, answers[i].promise);
-        if (held != NULL && held->decided) {
-            held->holds = 0;
-            tf_hub_app_put(rpc, held);
-        }
-    }
-    return err;
+    return count == 1 && is_promise(rpc, answers)
+               ? tf_router_resolve_like(rpc->router, now, answers->promise, answers->object.local)
+               : tf_router_resolve(rpc->router, now, answers, count);
 }
 
 /* A refusal as bytes; false: it is none. */

@@ -29,10 +29,6 @@ void tf_hub_object_free(tf_rpc *rpc, tf_time now, tf_local object);
 /* False: not an object of the application. user may be NULL. */
 bool tf_hub_object_user(const tf_rpc *rpc, tf_local object, void **user);
 
-/* A promise that the application decides; held as if by tf_hub_hold until tf_hub_resolve, which ends that without an
- * event. LIMIT_ITEMS, NOMEM. */
-TF_MUST_CHECK tf_err tf_hub_promise_new(tf_rpc *rpc, void *user, tf_local *out);
-
 /* -- what it does -------------------------------------------------------------------------------------------------- */
 
 /* Sends a message to anything it holds, hosts or decides. *result (with want_result): the promise for the answer, held
@@ -40,8 +36,8 @@ TF_MUST_CHECK tf_err tf_hub_promise_new(tf_rpc *rpc, void *user, tf_local *out);
  * that is none; NOMEM: nothing was sent. A promise that is settled stays known until its event was pulled. */
 TF_MUST_CHECK tf_err tf_hub_call(tf_rpc *rpc, tf_time now, const tf_router_send *send, void *user, tf_local *result);
 
-/* As tf_router_resolve: `result` of a CALL, or promises of tf_hub_promise_new. The object of a single answer may be a
- * promise, as in tf_router_resolve_like. */
+/* As tf_router_resolve: `result` of a CALL. The object of a single answer may be a promise, as in
+ * tf_router_resolve_like. */
 TF_MUST_CHECK tf_err tf_hub_resolve(tf_rpc *rpc, tf_time now, const tf_answer *answers, size_t count);
 /* The same for one, with the map that refusals are (S9). USAGE also: longer than TF_REFUSAL_CODE_MAX or
  * TF_REFUSAL_MESSAGE_MAX, or no code. */

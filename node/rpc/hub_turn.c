@@ -17,8 +17,7 @@ tf_err tf_hub_answer(tf_conn *conn, tf_local promise, tf_slice data, const tf_me
     if (promise == TF_LOCAL_NONE) {
         return TF_OK;
     }
-    tf_answer answer = {
-        .promise = promise, .kind = TF_RESOLUTION_DATA, .data = data, .refs = refs, .ref_count = count};
+    tf_answer answer = {.promise = promise, .kind = TF_RESOLUTION_DATA, .data = data, .refs = refs, .ref_count = count};
     return tf_router_resolve(conn->rpc->router, conn->rpc->now, &answer, 1);
 }
 
@@ -119,7 +118,7 @@ static tf_err on_deliver(tf_rpc *rpc, tf_conn *conn, const tf_router_event *even
     }
     if (conn != NULL && conn->pipes != NULL && conn->config.parts_limit == 0 &&
         tf_slice_eq(event->method, tf_slice_str("data"))) {
-        tf_router_ack_soon(rpc->router); /* paces a sender of release 0.2, even if its pipe is gone (N2) */
+        tf_router_ack_soon(rpc->router); /* paces a sender without `parts`, even if its pipe is gone (N2) */
     }
     tf_object *object = tf_hub_object(rpc, event->local);
     if (object != NULL && (conn != NULL || object->kind->without_conn)) {

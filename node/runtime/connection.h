@@ -52,8 +52,6 @@ size_t tf_connections_count(const tf_node *node);
 /* Makes room for one more session of a key, or with NULL of the node. False: the limit is reached and no session is
  * known to be dead. They are then probed, so that a later attempt may succeed. */
 bool tf_connections_make_room(tf_node *node, const tf_node_id *key);
-/* Iterates with a position that starts at 0 and stays usable while sessions come and go. */
-const tf_connection *tf_connections_scan(const tf_node *node, size_t *position);
 
 /* Our HELLO, or the configuration that answers one: limits, instance, routes, a fresh connection id. */
 void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data);

@@ -487,7 +487,7 @@ void tf_failover_move(tf_failover *f, const tf_candidate *candidate, tf_host *ho
     tf_host_copy(host, &relay->host);
     f->current = (size_t)(relay - f->relays);
     relay->reported = false;
-    if (f->outage_since != 0) { /* a relay before 0.4 does not say that it lacks the store too */
+    if (f->outage_since != 0) { /* the new relay may lose the store too */
         tf_time now = tf_edge_now();
         tf_time cap = f->peer->uri.redial_max != 0 ? f->peer->uri.redial_max : TF_COSTLY_PAUSE_MAX;
         f->stays_until = now + tf_backoff_handshake(now - f->outage_since, cap, tf_rand_u64(f->peer->node->rand));

@@ -190,9 +190,6 @@ static tf_err control(tf_local_channel *local, tf_local_kind kind, size_t bytes,
     if (local->error != TF_OK) {
         return TF_ERR_CLOSED;
     }
-    if (kind == TF_LOCAL_READ && local->controls.count >= TF_LOCAL_CONTROLS) {
-        return TF_ERR_AGAIN;
-    }
     *out = tf_local_item_new(local, kind, bytes);
     if (*out == NULL) {
         return TF_ERR_NOMEM;
@@ -279,18 +276,6 @@ tf_err tf_local_confirm(tf_local_channel *local, uint64_t seq)
     if (err == TF_OK) {
         local->confirmed = seq + 1;
         item->args.confirm = (tf_args_confirm){.epoch = local->channel->epoch, .next = seq + 1};
-    }
-    return err;
-}
-
-tf_err tf_local_ask_read(tf_local_channel *local, uint64_t from, uint64_t to, uint64_t cookie)
-{
-    tf_local_item *item = NULL;
-    tf_err err = local == NULL || from == 0 || to < from ? TF_ERR_USAGE : control(local, TF_LOCAL_READ, 0, &item);
-    if (err == TF_OK) {
-        item->args.read = (tf_args_read){.from = from, .to = to};
-        item->event.cookie = cookie;
-        item->event.asked = TF_ASKED_READ;
     }
     return err;
 }

@@ -14,7 +14,6 @@
 
 #define TF_LOCAL_SENDS 4096u
 #define TF_LOCAL_SEND_BYTES ((size_t)16 << 20)
-#define TF_LOCAL_CONTROLS 64u
 #define TF_LOCAL_CONTROL_WINDOW 8u
 #define TF_LOCAL_EVENT_BYTES ((size_t)4 << 20) /* of unpulled events; beyond it the subscription pauses */
 #define TF_LOCAL_INBOX_EVENT_BYTES ((size_t)128 << 10)
@@ -25,8 +24,7 @@ typedef enum tf_local_kind {
     TF_LOCAL_OPEN,
     TF_LOCAL_SEND,
     TF_LOCAL_SUBSCRIBE,
-    TF_LOCAL_CONFIRM,
-    TF_LOCAL_READ
+    TF_LOCAL_CONFIRM
 } tf_local_kind;
 
 /* A request or an event. A request turns into the event that answers it, so an ack or refusal needs no memory. Its
@@ -43,7 +41,6 @@ typedef struct tf_local_item {
         tf_args_send send;
         tf_args_subscribe subscribe;
         tf_args_confirm confirm;
-        tf_args_read read;
     } args;
     tf_node_event event;
     size_t size;

@@ -65,22 +65,12 @@ static tf_err acked(tf_port *port, const tf_port_ack *acks, size_t count)
 
 static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
 {
-    tf_local_channel *local = tf_port_owner(port);
+    (void)data;
     tf_local_item *item = take(port, promise);
-    if (item->kind == TF_LOCAL_CONFIRM) {
-        item->event.epoch = item->args.confirm.epoch;
-        item->event.seq = item->args.confirm.next - 1;
-        tf_local_emit(item, TF_EVENT_CONFIRMED);
-        return TF_OK;
-    }
-    tf_local_item *page = tf_local_item_new(local, TF_LOCAL_EVENT, data.len);
-    if (page == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    page->event = item->event;
-    page->event.data = tf_keep(&page->spare, data);
-    tf_local_emit(page, TF_EVENT_ANSWER);
-    tf_local_drop(item);
+    TF_ASSERT(item->kind == TF_LOCAL_CONFIRM);
+    item->event.epoch = item->args.confirm.epoch;
+    item->event.seq = item->args.confirm.next - 1;
+    tf_local_emit(item, TF_EVENT_CONFIRMED);
     return TF_OK;
 }
 

@@ -43,8 +43,7 @@ void tf_local_drop(tf_local_item *item)
 
 bool tf_local_is_of_subscription(const tf_local_item *item)
 {
-    return item->kind == TF_LOCAL_SUBSCRIBE || item->kind == TF_LOCAL_CONFIRM ||
-           (item->kind == TF_LOCAL_EVENT && item->event.type != TF_EVENT_ANSWER);
+    return item->kind == TF_LOCAL_SUBSCRIBE || item->kind == TF_LOCAL_CONFIRM || item->kind == TF_LOCAL_EVENT;
 }
 
 void tf_local_wake(tf_local_channel *local)
@@ -72,7 +71,7 @@ void tf_local_emit(tf_local_item *item, tf_node_event_type type)
     } else {
         local->event_bytes += item->size;
     }
-    if (item->is_cancelled || (local->is_ending && item->kind == TF_LOCAL_EVENT && tf_local_is_of_subscription(item))) {
+    if (item->is_cancelled || (local->is_ending && item->kind == TF_LOCAL_EVENT)) {
         tf_local_drop(item);
         return;
     }
@@ -91,11 +90,7 @@ static void report(tf_local_item *item, tf_refusal refusal)
     item->event.text = tf_refusal_message(refusal);
     item->event.retryable = tf_refusal_is_retryable(refusal);
     item->event.retry_after_ms = tf_refusal_retry_after_ms(refusal);
-    if (item->kind == TF_LOCAL_SEND) {
-        tf_local_emit(item, TF_EVENT_REFUSED);
-    } else {
-        tf_local_emit(item, item->kind == TF_LOCAL_READ ? TF_EVENT_ANSWER : TF_EVENT_CHANNEL_REFUSED);
-    }
+    tf_local_emit(item, item->kind == TF_LOCAL_SEND ? TF_EVENT_REFUSED : TF_EVENT_CHANNEL_REFUSED);
 }
 
 static void report_unknown(tf_local_item *item)
@@ -181,8 +176,6 @@ static tf_err request(tf_local_channel *local, tf_local_item *item)
         return subscribe(&call, item);
     case TF_LOCAL_CONFIRM:
         return tf_hub_confirm(&call, local->subscription, &item->args.confirm);
-    case TF_LOCAL_READ:
-        return tf_hub_read(&call, &item->args.read);
     case TF_LOCAL_EVENT:
         break;
     }

@@ -93,14 +93,6 @@ void tf_node_objects_free(tf_node *node)
 
 /* -- what it does -------------------------------------------------------------------------------------------------- */
 
-tf_err tf_node_new_promise(tf_node *node, tf_local *promise)
-{
-    if (node == NULL || promise == NULL) {
-        return TF_ERR_USAGE;
-    }
-    return tf_hub_promise_new(node->rpc, NULL, promise);
-}
-
 static tf_router_send send_of(const tf_node_message *message, tf_time now, tf_time timeout)
 {
     return (tf_router_send){.target = message->target,
@@ -133,7 +125,8 @@ tf_err tf_peer_start_call(tf_peer *peer, const tf_peer_message *message, tf_loca
         return TF_ERR_USAGE;
     }
     const tf_time now = tf_edge_now();
-    const tf_named_call call = {message->name, send_of(&message->call, now, message->timeout), message->outlasts_server};
+    const tf_named_call call = {message->name, send_of(&message->call, now, message->timeout),
+                                message->outlasts_server};
     return done(tf_peer_node(peer), tf_client_call(tf_peer_client(peer), now, &call, result));
 }
 

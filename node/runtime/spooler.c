@@ -292,7 +292,7 @@ bool tf_spooler_set_window(const tf_spooler *spooler, const tf_peer *peer)
     const uint64_t wanted = TF_MAX_IN_FLIGHT + spooler->extra;
     tf_spool_set_window(tf_spooler_out(spooler), wanted < most ? wanted : most);
     const tf_target *found = tf_peer_target(peer);
-    if (spooler->config->uri->local_port != 0 && !spooler->is_stale) { /* release 0.4 knows only the real key */
+    if (spooler->config->uri->local_port != 0 && !spooler->is_stale) { /* a later run may name this relay by its URI */
         const tf_node_id owner = owner_at(found, found->via_count > 0 ? &found->via[0].node : &found->node);
         for (size_t i = 0; i < spooler->count; i++) {
             tf_spool_add_relay(spooler->parts[i].spool, &owner);

@@ -215,28 +215,6 @@ static void summarize_kinds(tf_peer_stats *out)
     }
 }
 
-bool tf_node_routes_next(const tf_node *node, size_t *cursor, tf_node_route *out)
-{
-    if (node == NULL || cursor == NULL || out == NULL) {
-        return false;
-    }
-    for (;;) {
-        size_t position = *cursor / TF_ROUTES_MAX;
-        size_t id = *cursor % TF_ROUTES_MAX;
-        const tf_connection *c = tf_connections_scan(node, &position);
-        if (c == NULL) {
-            return false;
-        }
-        tf_peer_stats stats = {0};
-        tf_connection_add_stats(c, true, &stats);
-        *cursor = id + 1 < stats.route_count ? *cursor + 1 : position * TF_ROUTES_MAX;
-        if (stats.all_routes[id].agreed) {
-            *out = (tf_node_route){c->peer_id, c->session, tf_route_kind(id), stats.all_routes[id], id};
-            return true;
-        }
-    }
-}
-
 /* -- a peer -------------------------------------------------------------------------------------------------------- */
 
 void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
@@ -317,16 +295,6 @@ tf_ping_state tf_peer_route_pinged(const tf_peer *peer, const tf_ping *ping, siz
         return TF_PING_WAITING;
     }
     return tf_link_probe_rtt(leg->link, tf_route_kind(id), ping->probes[id], rtt) ? TF_PING_ANSWERED : TF_PING_SENT;
-}
-
-tf_ping_state tf_peer_pinged(const tf_peer *peer, const tf_ping *ping, tf_route route, tf_time *rtt)
-{
-    tf_ping_state best = (unsigned)route < TF_ROUTE_COUNT ? TF_PING_WAITING : TF_PING_LOST;
-    for (size_t id = route; id < TF_ROUTES_MAX && best < TF_PING_ANSWERED; id += TF_ROUTE_COUNT) {
-        tf_ping_state state = tf_peer_route_pinged(peer, ping, id, rtt);
-        best = state > best ? state : best;
-    }
-    return best;
 }
 
 /* -- references ---------------------------------------------------------------------------------------------------- */

@@ -3,12 +3,11 @@
  * Three blocks of 4096 bytes, big-endian. The first holds the owner: "TFSPOOL\n", version u32, identity and relay (32 bytes
  * each), length of the channel's name u8, the name. Its second 512 bytes may list equivalent relays, with a checksum of
  * their own: count u8, 32 bytes each. The other two blocks take turns: serial u64, answered u64, sent_to u64,
- * sent_ms u64, ack_seq u64, ack_ms u64, spooled u64, zeros. Releases 0.1 and 0.2 ignore the list and write spooled as 0.
+ * sent_ms u64, ack_seq u64, ack_ms u64, spooled u64, zeros. Releases 0.1 and 0.2 wrote spooled as 0.
  * At byte 504 of each block stands the XXH3 (64 bits) of the 504 bytes before it. The valid one with the higher
  * serial counts. A block that was synced is not written again before the other one was synced, so a torn write costs
  * nothing that was promised; writes that were not synced survive the end of the process, but not of the machine.
- * A spool that knows no relay's key yet is unbound, and starts with "TFSPOOL?". Releases up to 0.4 take that for a torn
- * owner, and so can send the spool.
+ * A spool that knows no relay's key yet is unbound, and starts with "TFSPOOL?".
  * One thread. */
 #ifndef TF_NODE_SPOOL_STATE_H
 #define TF_NODE_SPOOL_STATE_H

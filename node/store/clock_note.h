@@ -1,8 +1,8 @@
 /* What a stored message records about the clock. Pure.
  *
  * Every store keeps a message's `instance`, and no release reads it. A note takes its place where one is needed: a tag
- * (21 bits), whether the expiry is a lifetime (1), and the clock's reading (42; 0: the timestamp). So older releases
- * can still use the store. A random instance of theirs has the tag once in two million processes. */
+ * (21 bits), whether the expiry is a lifetime (1), and the clock's reading (42; 0: the timestamp). A random
+ * instance has the tag once in two million processes. */
 #ifndef TF_NODE_STORE_CLOCK_NOTE_H
 #define TF_NODE_STORE_CLOCK_NOTE_H
 

@@ -60,45 +60,6 @@ const char *tf_log_level_name(tf_log_level level)
     return "unknown";
 }
 
-const char *tf_log_format_name(tf_log_format format)
-{
-    switch (format) {
-    case TF_LOG_LOGFMT:
-        return "logfmt";
-    case TF_LOG_JSON:
-        return "json";
-    }
-    return "unknown";
-}
-
-tf_err tf_log_level_parse(tf_log_level *out, tf_slice text)
-{
-    if (out == NULL || !tf_slice_is_valid(text)) {
-        return TF_ERR_USAGE;
-    }
-    for (int i = TF_LOG_ERROR; i <= TF_LOG_DEBUG; i++) {
-        if (tf_slice_eq(text, tf_slice_str(tf_log_level_name((tf_log_level)i)))) {
-            *out = (tf_log_level)i;
-            return TF_OK;
-        }
-    }
-    return TF_ERR_USAGE;
-}
-
-tf_err tf_log_format_parse(tf_log_format *out, tf_slice text)
-{
-    if (out == NULL || !tf_slice_is_valid(text)) {
-        return TF_ERR_USAGE;
-    }
-    for (int i = TF_LOG_LOGFMT; i <= TF_LOG_JSON; i++) {
-        if (tf_slice_eq(text, tf_slice_str(tf_log_format_name((tf_log_format)i)))) {
-            *out = (tf_log_format)i;
-            return TF_OK;
-        }
-    }
-    return TF_ERR_USAGE;
-}
-
 /* Of syslog, as the journal reads them. */
 static int priority_of(tf_log_level level)
 {

@@ -29,8 +29,7 @@ void tf_target_set_member_name(tf_target *uri, tf_slice name)
 void tf_target_to_member(tf_target *uri, tf_slice name)
 {
     const tf_relay_list relays = tf_target_get_relays(uri);
-    size_t room = tf_target_has_proxy(uri) ? TF_TARGET_PROXIED_VIA_MAX : TF_URI_VIA_MAX;
-    uri->via_count = relays.count < room ? relays.count : room;
+    uri->via_count = relays.count < TF_URI_VIA_MAX ? relays.count : TF_URI_VIA_MAX;
     memcpy(uri->via, relays.items, uri->via_count * sizeof(uri->via[0]));
     uri->alternative_count = 0;
     uri->has_datagram = false;

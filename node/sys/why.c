@@ -25,8 +25,8 @@ tf_err tf_why_failed(tf_err err, const char *what, char why[TF_WHY_MAX])
 
 tf_quoted tf_quote(tf_slice text)
 {
-    static const size_t most = TF_QUOTED_MAX - 6; /* two quotes, "..." and the NUL */
     tf_quoted quoted;
+    const size_t most = sizeof(quoted.text) - 6; /* two quotes, "..." and the NUL */
     size_t n = text.len < most ? text.len : most;
     char *at = quoted.text;
     *at++ = '"';

@@ -14,8 +14,8 @@ _Static_assert((LATENCY_BITS - CELL_BITS + 1) * CELL_HALF <= TF_LATENCY_CELLS, "
 
 static uint64_t clock_ns(clockid_t clock)
 {
-    struct timespec at;
-    TF_ASSERT(clock_gettime(clock, &at) == 0);
+    struct timespec at = {0};
+    (void)clock_gettime(clock, &at);
     return (uint64_t)at.tv_sec * 1000000000u + (uint64_t)at.tv_nsec;
 }
 

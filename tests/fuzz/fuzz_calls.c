@@ -1,4 +1,4 @@
-/* node/calls: arguments and results as bytes. Any map is refused, or what was read is written and read again as the
+/* node/rpc/calls: arguments and results as bytes. Any map is refused, or what was read is written and read again as the
  * same; no writer goes beyond its bound; lists end.
  * Input: one byte (which one), two bytes (room for the output), then the map. */
 #include <stdlib.h>

@@ -21,7 +21,7 @@ def run(world, *command):
 def compile_program(world, source):
     with open(BUILD + "/CMakeCache.txt", encoding="utf-8") as file:
         flags = ["-fsanitize=address,undefined"] if "TF_SANITIZE:BOOL=ON" in file.read() else []
-    run(world, "cc", "-std=c11", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-DTF_NO_COMPAT", *flags,
+    run(world, "cc", "-std=c11", "-Wall", "-Wextra", "-Wpedantic", "-Werror", *flags,
         source, "-o", "app", f"-I{BUILD}/include", f"-L{BUILD}", f"-Wl,-rpath,{BUILD}", "-ltwofold").ends(0)
     return world.path("app")
 

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 
+import header
 import lib
 
 BUILD = os.environ["TF_BUILD"]
@@ -18,11 +19,15 @@ def test_header_is_for_users(world):
     assert len(text.splitlines()) <= 800 and text[:text.index("tf_err tf_relay_connect")].count("\n") < 130
     comments = " ".join(re.findall(r"/\*.*?\*/", text, re.S))
     assert not re.findall(r"\b[A-Z]\d{1,2}\b(?<!C11)|PROTOCOL|\w+/\w+\.[ch]\b", comments)
-    for compiler, language, *flags in (("cc", "c", "-DTF_NO_COMPAT"), ("c++", "c++", "-std=c++11")):
-        for header in ("twofold.h", "twofold_async.h", "twofold_compat.h"):
-            source = world.write("user", f"#include <{header}>\n")
+    for compiler, language, *flags in (("cc", "c"), ("c++", "c++", "-std=c++11")):
+        for name in ("twofold.h", "twofold_async.h"):
+            source = world.write("user", f"#include <{name}>\n")
             subprocess.run([compiler, "-fsyntax-only", "-Wall", "-Wextra", "-Wpedantic", "-Werror", *flags,
                             f"-I{BUILD}/include", "-x", language, source], check=True)
+
+
+def test_library_exports_only_what_its_two_headers_declare(_world):
+    header.check_exports(BUILD + "/libtwofold.so", BUILD + "/include")
 
 
 class Binding:
@@ -70,19 +75,18 @@ class Binding:
 def call_with_nulls(api):
     """Every function of the parts for bindings takes only numbers and pointers, and survives NULL."""
     with open(HEADER, encoding="utf-8") as file:
-        names = re.findall(r"^[\w *]+\b(tf_\w+)\(", file.read().split("== 7")[0], re.M)
+        names = re.findall(r"^(?!typedef)[\w *]+\b(tf_\w+)\(", file.read().split("== 7")[0], re.M)
     assert len(names) > 50
     for name in names:
         function = getattr(api.c, name)
         kind = api.ffi.typeof(function)
         assert all(part.kind != "struct" for part in (*kind.args, kind.result)), name
-        result = function(*(api.ffi.NULL if part.kind == "pointer" else 0 for part in kind.args))
+        result = function(*(api.ffi.NULL if part.kind in ("pointer", "function") else 0 for part in kind.args))
         assert kind.result.cname != "tf_err" or name == "tf_relay_close" or result == api.c.TF_ERR_USAGE, name
 
 
 def wait_for_signals(api):
     """A node without peers has nothing else to wake it."""
-    api.ffi.cdef("void tf_node_run(tf_node *node, tf_time max_wait);")
     signal.signal(signal.SIGALRM, lambda *_: None)
     signal.setitimer(signal.ITIMER_REAL, 0.01, 0.01)
     lib.until(lambda: api.c.tf_node_wait(api.node, api.c.TF_FOREVER) == api.c.TF_ERR_AGAIN)

@@ -9,6 +9,7 @@ import shlex
 import shutil
 import subprocess
 
+import header
 import lib
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
@@ -17,8 +18,7 @@ CXX_PROGRAM = """#include <twofold.h>
 #include <string>
 int main()
 {
-    tf_node *node;
-    return tf_node_new(&node, nullptr, nullptr) != TF_ERR_USAGE || std::string(tf_version()) != TF_VERSION;
+    return tf_node_open(nullptr, nullptr) != TF_ERR_USAGE || std::string(tf_version()) != TF_VERSION;
 }
 """
 STATIC_PROJECT = """cmake_minimum_required(VERSION 3.18)
@@ -58,17 +58,10 @@ def check_examples(world, folder):
     run(world, twofold, "pub", "-i", key, uri, "chat", "c")
     node.out.wait_for('3 "c"\n')
     assert run(world, twofold, "cat", "-i", key, uri, "chat") == "a\nb\nc\n"
+    start(world, twofold, "pub", "-i", world.key("stranger"), uri, "chat", "d").ends(lib.REFUSED)
+    node.err.wait_for("event=handshake_refused")  # from its log callback
     node.process.stdin.close()
     node.ends(0)
-
-
-def check_exports(world, library):
-    assert "[libtwofold.so.0]" in run(world, "readelf", "-d", library)
-    symbols = run(world, "nm", "-D", "--defined-only", "--extern-only", "-j", library).split()
-    header = run(world, "cc", "-E", "-P", "prefix/include/twofold.h")
-    declared = set(re.findall(r"^(?!static|typedef|[\s}])[^;{\n]*?\b(tf_\w+)[(\[]", header, re.M))
-    exported = {name for name in symbols if not name.startswith("_")}
-    assert "tf_node_new" in exported and exported == declared, exported ^ declared
 
 
 def check_prefix(world, flags):
@@ -76,7 +69,7 @@ def check_prefix(world, flags):
     libdir, examples = os.path.dirname(library), world.path("prefix/share/doc/twofold/examples")
     world.env.update(PKG_CONFIG_PATH=libdir + "/pkgconfig", CMAKE_PREFIX_PATH=world.path("prefix"),
                      CFLAGS=" ".join(flags), CXXFLAGS=" ".join(flags + STRICT + ["-std=c++11"]))
-    check_exports(world, library)
+    header.check_exports(library, world.path("prefix/include"))
 
     run(world, "cmake", "-S", examples, "-B", "by-cmake")
     run(world, "cmake", "--build", "by-cmake")
@@ -89,15 +82,10 @@ def check_prefix(world, flags):
         run(world, *cc, f"{examples}/{name}.c", "-o", "by-pkg-config/" + name, *shared)
     check_examples(world, world.path("by-pkg-config"))
 
-    run(world, "tar", "-xf", os.path.join(ROOT, "tests/compat/953e50c.tar.xz"), "--wildcards", "*examples/*.c")
-    for source in glob.glob(world.path("examples/*.c")):  # those of 0.2
-        run(world, *cc, source, "-o", source.removesuffix(".c"), *shared)
-    check_examples(world, world.path("examples"))
-
     static = run(world, "pkg-config", "--static", "--cflags", "--libs", "twofold")
-    for link in (shared, shlex.split(static.replace("-ltwofold", "-l:libtwofold.a"))):
-        run(world, *cc, os.path.join(ROOT, "tests/compat/frozen.c"), "-o", "frozen", *link)
-        assert run(world, "./frozen").endswith("answer ping\n")
+    link = shlex.split(static.replace("-ltwofold", "-l:libtwofold.a"))
+    run(world, *cc, examples + "/pubsub.c", "-o", "static", *link)
+    assert "usage" in start(world, "./static").ends(2)[1]
 
     world.write("user.cc", CXX_PROGRAM)
     world.write("CMakeLists.txt", STATIC_PROJECT)

@@ -72,7 +72,7 @@ def test_admin_socket_is_the_owners_and_read_only(world):
     path = os.path.join(world.path("relay"), "admin.sock")
     mode = os.lstat(path).st_mode
     assert stat.S_ISSOCK(mode) and stat.S_IMODE(mode) == 0o600, oct(mode)
-    assert ask(path, b"GET /version HTTP/1.0\r\n\r\n").endswith(b"\r\n\r\ntwofold 0.8.0\n")
+    assert ask(path, b"GET /version HTTP/1.0\r\n\r\n").endswith(b"\r\n\r\ntwofold 0.9.0\n")
     for request, status in ((b"GET / HTTP/1.1", 200), (b"GET /ref HTTP/1.0", 404), (b"POST /refs HTTP/1.1", 405),
                             (b"DELETE /refs HTTP/1.0", 405), (b"nonsense", 400)):
         answer = ask(path, request + b"\r\n\r\n")

@@ -231,20 +231,13 @@ START_TEST(dialled_peer_may_state_an_origin_only_as_a_relay)
 }
 END_TEST
 
-START_TEST(statistics_cover_accepted_connections)
+START_TEST(statistics_count_stored_messages)
 {
-    tf_node_route route;
     tf_store_stats store;
-    size_t cursor = 0;
     start(HOST, (tf_node_config){.accept_any = true});
     start(GUEST, (tf_node_config){0});
     OK(tf_remote_send(open_remote(dial_host(NULL)), &(tf_remote_send_args){0}));
     (void)await(GUEST, TF_EVENT_ACK);
-    for (unsigned kind = 0; kind < TF_ROUTE_COUNT; kind++) {
-        ck_assert(tf_node_routes_next(nodes[HOST], &cursor, &route) && route.kind == kind);
-        ck_assert(tf_node_id_eq(&route.peer, tf_identity_node_id(keys[GUEST])));
-    }
-    ck_assert(!tf_node_routes_next(nodes[HOST], &cursor, &route));
     tf_node_get_store_stats(nodes[HOST], &store);
     ck_assert(store.messages == 1);
     finish();
@@ -262,7 +255,7 @@ int main(void)
                                   failed_handshake_is_logged_and_leaves_no_openssl_error,
                                   assertion_names_its_location,
                                   dialled_peer_may_state_an_origin_only_as_a_relay,
-                                  statistics_cover_accepted_connections,
+                                  statistics_count_stored_messages,
                                   NULL};
     return tf_test_run_waiting("library/host", tests);
 }

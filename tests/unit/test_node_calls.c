@@ -1,4 +1,4 @@
-/* node/calls: what is strict, what is lenient, and that no prefix or flipped byte reads past the end. */
+/* node/rpc/calls: what is strict, what is lenient, and that no prefix or flipped byte reads past the end. */
 #include <stdio.h>
 #include <stdlib.h>
 

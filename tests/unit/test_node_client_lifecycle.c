@@ -1,5 +1,6 @@
 /* Random opens, sends, subscriptions, releases and lost sessions against a hub, and memory over many cycles. */
 #include "node/base/pattern.h"
+#include "node/client/client_internal.h"
 #include "node/hub/hub_internal.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/client_world.h"
@@ -235,11 +236,9 @@ static void step_pattern(void)
 {
     size_t text = NAMES + pick(TEXTS - NAMES);
     tf_subscribe how = random_start();
-    m.has_pattern[text] = pick(3) == 0;
-    if (m.has_pattern[text]) {
+    if (pick(8) == 0) {
+        m.has_pattern[text] = true;
         OK(tf_client_subscribe_pattern(user(), m.cw.w.now, S(texts[text]), &how));
-    } else {
-        tf_client_unsubscribe_pattern(user(), m.cw.w.now, S(texts[text]));
     }
 }
 
@@ -379,8 +378,10 @@ static void release_all(void)
             m.followers[i].sub = NULL;
         }
     }
+    for (tf_list_node *pattern; (pattern = tf_list_first(&user()->patterns)) != NULL;) {
+        tf_client_follow_end(TF_CONTAINER(pattern, tf_sub, in_client), m.cw.w.now);
+    }
     for (size_t i = 0; i < TEXTS; i++) {
-        tf_client_unsubscribe_pattern(user(), m.cw.w.now, S(texts[i]));
         m.has_pattern[i] = false;
         while (i < NAMES && m.opens[i] > 0) {
             release(i);

@@ -104,16 +104,6 @@ static void answer(tf_hub *hub, tf_local promise)
     ck_assert_int_eq(err, TF_OK);
 }
 
-static tf_err first_decides_a_promise(void)
-{
-    tf_local promise = TF_LOCAL_NONE;
-    tf_err err = tf_hub_promise_new(tf_hub_rpc(cw.nodes[0]->hub), NULL, &promise);
-    if (err == TF_OK) {
-        answer(cw.nodes[0]->hub, promise);
-    }
-    return err;
-}
-
 static tf_err second_looks_up(void)
 {
     return second_asks(TF_ASK_LOOKUP, 0, 0);
@@ -190,7 +180,6 @@ static tf_err (*const steps[])(void) = {
     second_opens,
     second_opens_what_is_stored,
     first_has_another_object,
-    first_decides_a_promise,
     first_confirms,
     second_asks_info,
     second_reads,

@@ -147,9 +147,9 @@ START_TEST(limits_objects_of_the_application_are_bounded)
     tf_local local = TF_LOCAL_NONE;
     begin(&s);
     for (size_t i = 0; i < TF_APP_HELD_MAX; i++) {
-        HOLDS(tf_hub_promise_new(tf_hub_rpc(s.node->hub), NULL, &local) == TF_OK);
+        tf_rpc *rpc = tf_hub_rpc(s.node->hub);
+        HOLDS(tf_hub_hold(rpc, tf_router_new_promise(rpc->router), NULL) == TF_OK);
     }
-    ck_assert_int_eq(tf_hub_promise_new(tf_hub_rpc(s.node->hub), NULL, &local), TF_ERR_LIMIT_ITEMS);
     ck_assert_int_eq(tf_hub_hold(tf_hub_rpc(s.node->hub), tf_hub_root(s.node->hub), NULL), TF_ERR_LIMIT_ITEMS);
     for (size_t i = 0; i < TF_APP_OBJECTS_MAX; i++) {
         HOLDS(tf_hub_object_new(tf_hub_rpc(s.node->hub), NULL, &local) == TF_OK);

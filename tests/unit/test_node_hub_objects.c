@@ -237,44 +237,11 @@ END_TEST
 /* One of the application, of which the peer has been told; *seen is what it is to the peer. */
 static tf_local own_promise(setup *s, tf_local *seen)
 {
-    tf_local promise = TF_LOCAL_NONE;
-    ck_assert_int_eq(tf_hub_promise_new(tf_hub_rpc(s->node->hub), s, &promise), TF_OK);
+    const tf_local promise = tf_router_new_promise(tf_hub_rpc(s->node->hub)->router);
     (void)call(s, tf_hub_peer_root(raw_pair(s->peer)->end[1].conn), "later", &(tf_mention){promise, TF_REF_PROMISE}, 1);
     *seen = raw_got(s->peer, "later")->ref;
     return promise;
 }
-
-START_TEST(objects_own_promise_is_decided_here)
-{
-    static setup s;
-    tf_local seen = TF_LOCAL_NONE;
-    begin(&s);
-    tf_local promise = own_promise(&s, &seen);
-    tf_answer answer = {.promise = promise, .kind = TF_RESOLUTION_DATA, .data = tf_slice_str("now")};
-    ck_assert_int_eq(tf_hub_resolve(tf_hub_rpc(s.node->hub), s.w.now, &answer, 1), TF_OK);
-    raw_settle(s.peer);
-    ck_assert(raw_is_text(raw_find(s.peer, seen), "now"));
-    nothing_more(&s);
-    end(&s);
-}
-END_TEST
-
-START_TEST(objects_own_promise_that_is_let_go_leaves_nothing)
-{
-    static setup s;
-    tf_hub_ref_state state;
-    tf_local promise = TF_LOCAL_NONE;
-    begin(&s);
-    size_t before = records_of(&s);
-    ck_assert_int_eq(tf_hub_promise_new(tf_hub_rpc(s.node->hub), NULL, &promise), TF_OK);
-    ck_assert(tf_hub_describe(tf_hub_rpc(s.node->hub), promise, &state));
-    tf_hub_release(tf_hub_rpc(s.node->hub), s.w.now, promise);
-    fall_silent(&s);
-    ck_assert(!tf_hub_describe(tf_hub_rpc(s.node->hub), promise, &state));
-    ck_assert_uint_eq(records_of(&s), before);
-    end(&s);
-}
-END_TEST
 
 /* -- the end of things --------------------------------------------------------------------------------------------- */
 
@@ -461,8 +428,6 @@ START_TEST(objects_failed_allocation_leaks_nothing)
         tf_local made = TF_LOCAL_NONE;
         tf_err err = tf_hub_object_new(tf_hub_rpc(s.node->hub), NULL, &made);
         ck_assert(err == TF_OK || err == TF_ERR_NOMEM);
-        err = tf_hub_promise_new(tf_hub_rpc(s.node->hub), NULL, &made);
-        ck_assert(err == TF_OK || err == TF_ERR_NOMEM);
         tf_test_heap_fail_never(&s.w.heap);
         s.node->failures = 0;
         end(&s);
@@ -484,8 +449,6 @@ int main(void)
         objects_promise_that_was_told_is_not_held_again,
         objects_promise_of_a_call_that_nobody_holds_is_not_told,
         objects_answer_that_waits_when_its_promise_is_let_go_is_not_told,
-        objects_own_promise_is_decided_here,
-        objects_own_promise_that_is_let_go_leaves_nothing,
         objects_host_that_goes_is_told_of_what_is_held,
         objects_held_after_it_was_revoked_is_told,
         objects_that_nobody_refers_to_any_more_is_told_and_may_come_back,

@@ -290,19 +290,6 @@ START_TEST(log_journal_is_known_by_its_stream)
 }
 END_TEST
 
-START_TEST(log_names_of_levels_and_formats_are_read_back)
-{
-    tf_log_level level = TF_LOG_ERROR;
-    tf_log_format format = TF_LOG_JSON;
-    ck_assert_int_eq(tf_log_level_parse(&level, tf_slice_str("debug")), TF_OK);
-    ck_assert_str_eq(tf_log_level_name(level), "debug");
-    ck_assert_int_eq(tf_log_level_parse(&level, tf_slice_str("Debug")), TF_ERR_USAGE);
-    ck_assert_int_eq(tf_log_format_parse(&format, tf_slice_str("logfmt")), TF_OK);
-    ck_assert_str_eq(tf_log_format_name(format), "logfmt");
-    ck_assert_int_eq(tf_log_format_parse(&format, tf_slice_str("")), TF_ERR_USAGE);
-}
-END_TEST
-
 int main(void)
 {
     const TTest *const tests[] = {log_line_is_logfmt_with_typed_fields,
@@ -316,7 +303,6 @@ int main(void)
                                   log_each_cause_has_its_limit_and_causes_are_bounded,
                                   log_priorities_stand_before_the_line,
                                   log_journal_is_known_by_its_stream,
-                                  log_names_of_levels_and_formats_are_read_back,
                                   NULL};
     return tf_test_run("node/log", tests);
 }

@@ -68,7 +68,7 @@ static tf_err save(const tf_mqtt_namespaces *namespaces, const char *note, char 
 
 /* -- namespaces ---------------------------------------------------------------------------------------------------- */
 
-/* A file stays the main one while any listener has it. Only [mqtt] can replace it with another, as in release 0.3.
+/* A file stays the main one while any listener has it. Only [mqtt] can replace it with another.
  * Returns true if anything has changed. */
 static bool follow(tf_mqtt_main_file *file, const tf_config *config, tf_mqtt_names_kind kind)
 {

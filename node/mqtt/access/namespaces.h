@@ -1,6 +1,6 @@
 /* Keeps equal user names from different password files, or from different tls_ca files, apart in the keys of sessions.
  *
- * One file of each kind is the main one. Its users have no namespace, like those of tokens and all users of release 0.3.
+ * One file of each kind is the main one. Its users have no namespace, like those of tokens.
  * The namespace of any other file is derived from its path. The data directory has a note of the main files, so that
  * adding, removing or reordering listeners gives no sessions to the users of another file. */
 #ifndef TF_NODE_MQTT_ACCESS_NAMESPACES_H

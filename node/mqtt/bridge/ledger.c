@@ -2,7 +2,7 @@
  * the hashes of a topic and of its retained message (8 bytes each), the second XORed with the tag of its channel's anchor.
  * A file of release 0.3 ends there. Now a topic hash of 0 follows (8), then 1 if the broker has had the session and
  * otherwise 0 (4), the number of push rules whose retained messages it has (4), a hash of each (8), and the anchors.
- * Release 0.4 reads no further than an anchor of zeros. After that come the filter and prefix of each push rule, current
+ * After an anchor of zeros come the filter and prefix of each push rule, current
  * or removed, as MQTT strings. */
 #include "node/mqtt/bridge/ledger.h"
 

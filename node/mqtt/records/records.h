@@ -16,7 +16,7 @@
 #define TF_MQTT_RESTART_GAP 65536u
 #define TF_MQTT_DIGEST_LEN 32u
 
-/* The numbers are stored. Release 0.3 keeps the records of all 14 in a shared store, and no more are possible. */
+/* The numbers are stored. A shared store has room for 14 kinds. */
 typedef enum tf_mqtt_record_kind {
     TF_MQTT_RECORD_SESSION,
     TF_MQTT_RECORD_FILTER,

@@ -8,8 +8,8 @@
 #include "node/runtime/store_watch.h"
 #include "node/sys/edge_mem.h"
 
-#define TICK TF_SECOND         /* as often as the store checks its connection */
-#define REDIAL (5 * TF_SECOND) /* a relay of release 0.3 refuses each watch, and logs it */
+#define TICK TF_SECOND /* as often as the store checks its connection */
+#define REDIAL (5 * TF_SECOND)
 
 typedef struct other {
     tf_node *node;

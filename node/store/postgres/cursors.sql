@@ -1,6 +1,6 @@
--- Replaces twofold.set_cursor by a version without the limit of 1024 cursors in a channel. A relay of release 0.3 cannot
--- read more, so the limit still applies unless the transaction says that none is connected. The relay runs this file
--- whenever it connects. It fails silently for a role that does not own the function, and the limit then stays.
+-- Replaces twofold.set_cursor by a version in which a transaction can lift the limit of 1024 cursors in a channel. The
+-- relay runs this file whenever it connects. It fails silently for a role that does not own the function, and the limit
+-- then stays.
 DO $upgrade$
 BEGIN
     IF pg_get_functiondef('twofold.set_cursor'::regproc) LIKE '%twofold.cursor_limit%' THEN

@@ -1,5 +1,5 @@
 -- The positions of pushes (node/store/position.h). The relay runs this file in one transaction when twofold.position does
--- not exist. It only adds to the schema and keeps its version, so that relays of release 0.3 can go on using the store.
+-- not exist. It only adds to the schema, and keeps its version.
 
 -- generation = 0 marks a deleted position.
 CREATE TABLE twofold.position (

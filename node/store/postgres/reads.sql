@@ -1,8 +1,7 @@
 -- The functions that read messages. In a fleet's history, each message of a channel lies in another page of the table, so
 -- each row that they visit may cost a read from the disk.
 --
--- A relay also runs this file at its start if an earlier release has created the functions. Relays of every release work
--- with either version.
+-- A relay also runs this file at its start if an earlier release has created the functions.
 
 -- Up to 512 messages from `start` on, of about 256 KiB. Without any, one row tells the channel's first seq.
 -- The setting twofold.page_rows asks for fewer. Unlike an argument, it does no harm with the earlier version.

@@ -9,11 +9,11 @@
  * of the group, because PostgreSQL serializes the commits of transactions that notify. The backend and the start
  * of its server follow the columns of twofold.changes. */
 #define TF_PG_CHANGES_COLUMNS 12
-#define TF_PG_CHANGES_SQL(function)                                                                                    \
+#define TF_PG_CHANGES_SQL                                                                                              \
     "SELECT c.*, pg_backend_pid()::bigint, pg_postmaster_start_time() "                                                \
     "FROM (SELECT set_config('synchronous_commit', 'off', true), "                                                     \
     "CASE WHEN $2 = 1 THEN pg_notify('twofold', '') END OFFSET 0) n, "                                                 \
-    "twofold." function "(encode($1, 'escape')::pg_snapshot) c"
+    "twofold.changes_with_positions(encode($1, 'escape')::pg_snapshot) c"
 #define TF_PG_RESUME_CALL(seen)                                                                                        \
     "SELECT twofold.resume(least($1, (SELECT min(version) FROM twofold.store)), $2, $3, " seen ")"
 /* Send it before TF_PG_RESUME_SQL, with the same arguments: its error names the privileges that the role needs. */

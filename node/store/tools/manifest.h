@@ -1,7 +1,7 @@
 /* The manifest of a backup: a text of lines "key value" that says what the backup holds and by which sums it is known.
  *
  *     twofold-backup 1                      version of this format
- *     twofold 0.8.0                         the program that wrote it
+ *     twofold 0.9.0                         the program that wrote it
  *     created 2026-11-30T03:14:15Z
  *     applied-lsn 4711                      changes of the store up to this one are in it
  *     channels 2

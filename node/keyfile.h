@@ -1,2 +1,0 @@
-/* Forwards the include path of release 0.1. New programs include <twofold.h>. */
-#include "node/sys/keyfile.h"
