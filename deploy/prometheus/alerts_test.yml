@@ -436,7 +436,7 @@ tests:
       - expr: *firing
         eval_time: 23m
         exp_samples: []
-  - name: read messages fill max_size beside an older relay, and keep_for has a typo
+  - name: read messages fill max_size, another relay lacks it, and keep_for has a typo
     interval: 1m
     input_series:
       - {series: twofold_store_max_size_bytes, values: 20000x20}
