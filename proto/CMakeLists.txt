@@ -1,5 +1,6 @@
 tf_library(tf_proto
     SOURCES
+        base32.c
         bulk_frame.c
         call_clock.c
         clist.c

@@ -6,6 +6,7 @@
 #include <xxhash.h>
 
 #include "node/sys/target.h"
+#include "proto/base32.h"
 #include "proto/wire.h"
 
 #define VERSION 1u
@@ -17,12 +18,10 @@
 #define WITHHELD "[a ticket]"
 #define REMOTE_LIKE_MAX 64u /* a shorter word with the prefix may be the name of a remote, a file or a peer */
 
-_Static_assert(PREFIX_LEN + (BYTES_MAX * 8 + 4) / 5 < TF_TICKET_TEXT_MAX, "every ticket fits");
+_Static_assert(PREFIX_LEN + TF_BASE32_LEN(BYTES_MAX) < TF_TICKET_TEXT_MAX, "every ticket fits");
 _Static_assert(1 + TF_PEER_NAME_MAX + LIST_BYTES_MAX <= TF_ENROLL_ANSWER_MAX, "every answer fits");
 _Static_assert(2 + TF_TICKET_SECRET_LEN + TF_PEER_NAME_MAX <= TF_ENROLL_REQUEST_MAX, "every request fits");
 _Static_assert(TF_TICKET_RELAYS_MAX == 1 + TF_URI_OR_MAX, "a list is a URI");
-
-static const char alphabet[] = "abcdefghijklmnopqrstuvwxyz234567";
 
 /* -- fields -------------------------------------------------------------------------------------------------------- */
 
@@ -102,13 +101,8 @@ const char *tf_ticket_format(const tf_ticket *ticket, char out[TF_TICKET_TEXT_MA
     write_text(&w, ticket->name);
     write_list(&w, &ticket->relays);
     tf_wr_u32(&w, XXH32(bytes, tf_wr_len(&w), 0));
-    char *at = out + snprintf(out, TF_TICKET_TEXT_MAX, TF_TICKET_PREFIX);
-    const size_t len = tf_wr_len(&w);
-    for (size_t bit = 0; bit < 8 * len; bit += 5) {
-        const unsigned pair = (unsigned)bytes[bit / 8] << 8 | (bit / 8 + 1 < len ? bytes[bit / 8 + 1] : 0u);
-        *at++ = alphabet[pair >> (11 - bit % 8) & 31u];
-    }
-    *at = '\0';
+    memcpy(out, TF_TICKET_PREFIX, sizeof(TF_TICKET_PREFIX));
+    tf_base32_encode(tf_slice_of(bytes, tf_wr_len(&w)), out + PREFIX_LEN);
     explicit_bzero(bytes, sizeof(bytes));
     return out;
 }
@@ -136,22 +130,8 @@ static tf_slice trim(tf_slice text)
 static tf_slice decode(tf_slice text, uint8_t out[BYTES_MAX])
 {
     const tf_slice none = {out, 0};
-    size_t len = 0;
-    unsigned bits = 0;
-    unsigned have = 0;
-    for (size_t i = 0; i < text.len; i++) {
-        const char *digit = memchr(alphabet, text.data[i], sizeof(alphabet) - 1);
-        if (digit == NULL || (len == BYTES_MAX && have >= 3)) {
-            return none;
-        }
-        bits = (bits << 5 | (unsigned)(digit - alphabet)) & 0xfffu;
-        have += 5;
-        if (have >= 8) {
-            have -= 8;
-            out[len++] = (uint8_t)(bits >> have);
-        }
-    }
-    if (have >= 5 || (bits & ((1u << have) - 1)) != 0 || len <= CHECKSUM_LEN) {
+    const size_t len = tf_base32_decode(text, out, BYTES_MAX);
+    if (len <= CHECKSUM_LEN) {
         return none;
     }
     tf_reader r;
@@ -209,7 +189,7 @@ bool tf_ticket_withhold(char *text)
 {
     bool found = false;
     for (char *at = text; (at = strstr(at, TF_TICKET_PREFIX)) != NULL; at++) {
-        const size_t len = strspn(at, alphabet);
+        const size_t len = strspn(at, TF_BASE32_ALPHABET);
         if (len >= 2 * PREFIX_LEN) { /* the secret comes first, so a shortened quote has some of it */
             memmove(at + sizeof(WITHHELD) - 1, at + len, strlen(at + len) + 1);
             memcpy(at, WITHHELD, sizeof(WITHHELD) - 1); /* NOLINT(bugprone-not-null-terminated-result) */

@@ -4,6 +4,7 @@ function(tf_unit_test name)
     tf_test(${name} unit 600)
 endfunction()
 
+tf_unit_test(test_proto_base32 tf_proto)
 tf_unit_test(test_proto_err tf_proto)
 tf_unit_test(test_proto_frame tf_proto)
 tf_unit_test(test_proto_map tf_proto)
