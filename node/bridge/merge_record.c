@@ -2,10 +2,10 @@
 
 #include <xxhash.h>
 
+#include "node/hub/hidden_cursor.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/pattern_cursor.h"
 
-#define CURSOR_NAME "merged"    /* see node/hub/readers.h */
 #define NOTE_SEED 0x6d65726765u /* any number that sets these keys apart from those of other notes */
 
 tf_place tf_place_of(tf_slice client_id)
@@ -19,12 +19,6 @@ static bool find_target(const tf_merge_record *record, tf_store_channel *out)
     return tf_hub_find_stored(record->node->hub, record->cursor.channel, out) == TF_OK;
 }
 
-static bool find_cursor(const tf_store *store, uint64_t channel, tf_store_cursor *out)
-{
-    static const tf_node_id nobody;
-    return store->table->cursor_find(store->ctx, channel, &nobody, tf_slice_str(CURSOR_NAME), out) == TF_OK;
-}
-
 static uint64_t note_key(const tf_merge_record *record)
 {
     return XXH3_64bits_withSeed(record->target, strlen(record->target), NOTE_SEED);
@@ -33,29 +27,33 @@ static uint64_t note_key(const tf_merge_record *record)
 bool tf_merge_record_exists(const tf_node_view *node, uint64_t channel)
 {
     tf_store_cursor cursor;
-    return find_cursor(node->store, channel, &cursor);
+    return tf_hidden_cursor_find(node->store, channel, TF_MERGE_TAIL_NAME, &cursor);
 }
 
 void tf_merge_record_init(tf_merge_record *record, const tf_node_view *node, tf_slice target, tf_merge *merge)
 {
     tf_store_channel channel;
     tf_store_cursor cursor;
-    tf_noted_position note;
-    *record = (tf_merge_record){.node = node, .cursor.value.name = tf_slice_str(CURSOR_NAME)};
+    tf_merge_tail tail;
+    *record = (tf_merge_record){.node = node};
     memcpy(record->target, target.data, target.len);
     record->cursor.channel = tf_slice_str(record->target);
-    if (find_target(record, &channel) && find_cursor(node->store, channel.number, &cursor)) {
-        tf_merge_set_tail(merge, (tf_place){cursor.next, cursor.epoch});
-    } else if (tf_hub_note_find_position(node->hub, note_key(record), &note)) {
-        tf_merge_set_tail(merge, (tf_place){note.seq, note.epoch});
+    if (find_target(record, &channel) &&
+        tf_hidden_cursor_find(node->store, channel.number, TF_MERGE_TAIL_NAME, &cursor)) {
+        tail = tf_merge_tail_decode(&cursor);
+    } else if (tf_hub_note_find(node->hub, note_key(record), &cursor)) {
+        tail = tf_deleted_tail_decode(&cursor);
+    } else {
+        return;
     }
+    tf_merge_set_tail(merge, (tf_place){tail.seq, tail.time_ms});
 }
 
 void tf_merge_record_note_deletion(const tf_merge_record *record, tf_place tail)
 {
     if (tail.seq != 0) {
-        const tf_noted_position note = {.epoch = tail.time_ms, .seq = tail.seq};
-        tf_hub_note_set_position(record->node->hub, note_key(record), note);
+        const tf_merge_tail deleted = {.seq = tail.seq, .time_ms = tail.time_ms};
+        tf_hub_note_replace(record->node->hub, note_key(record), tf_deleted_tail_encode(deleted));
     }
 }
 
@@ -90,9 +88,9 @@ bool tf_merge_record_load(tf_merge_record *record, const tf_lanes *lanes, tf_mer
 
 void tf_merge_record_move(tf_merge_record *record, const tf_lanes *lanes, tf_place place, uint64_t seq)
 {
+    const tf_merge_tail tail = {.seq = place.seq, .time_ms = place.time_ms};
     record->head = seq;
-    record->cursor.value.next = place.seq;
-    record->cursor.value.epoch = place.time_ms;
+    record->cursor.value = tf_merge_tail_encode(record->cursor.value.channel, tail);
     tf_lazy_cursor_moved(record->node->hub, &record->cursor, lanes->is_draining);
 }
 

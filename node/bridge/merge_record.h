@@ -11,7 +11,7 @@
 typedef struct tf_merge_record {
     const tf_node_view *node;
     char target[TF_CHANNEL_NAME_MAX + 1];
-    tf_lazy_cursor cursor; /* the writer's seq as `next`, and its time as `epoch` */
+    tf_lazy_cursor cursor; /* holds a tf_merge_tail */
     uint64_t head;         /* the merge knows the target up to this seq */
     uint64_t search_head;  /* of the target when the search began; 0: none is under way */
     tf_pull_search search;

@@ -1,6 +1,7 @@
 #include "node/bridge/pull_start.h"
 
 #include "node/bridge/peer_note.h"
+#include "node/hub/hidden_cursor.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/runtime/local_hub.h"
 
@@ -11,13 +12,28 @@ int64_t tf_first_contact_find(const tf_lanes *lanes, const tf_bridge_rule *rule)
 {
     tf_store_cursor note;
     const uint64_t key = tf_peer_note_key(lanes, FIRST_CONTACT, rule->source, rule->target);
-    return tf_hub_note_find(lanes->view.hub, key, &note) ? note.moved_ms : 0;
+    return tf_hub_note_find(lanes->view.hub, key, &note) ? tf_first_contact_decode(&note) : 0;
 }
 
 void tf_first_contact_record(const tf_lanes *lanes, const tf_bridge_rule *rule, int64_t time_ms)
 {
     tf_hub_note_add(tf_local_hub_enter(lanes->node), tf_peer_note_key(lanes, FIRST_CONTACT, rule->source, rule->target),
-                    (tf_store_cursor){.next = 1, .moved_ms = time_ms});
+                    tf_first_contact_encode(time_ms));
+}
+
+static bool find_position(tf_hub *hub, uint64_t key, tf_noted_position *out)
+{
+    tf_store_cursor note;
+    if (!tf_hub_note_find(hub, key, &note)) {
+        return false;
+    }
+    *out = tf_noted_position_decode(&note);
+    return true;
+}
+
+static void set_position(const tf_lanes *lanes, uint64_t key, tf_noted_position position)
+{
+    tf_hub_note_replace(tf_local_hub_enter(lanes->node), key, tf_noted_position_encode(position));
 }
 
 void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char *source, const char *target)
@@ -35,8 +51,8 @@ void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char 
     /* Local messages may come and be trimmed before the first contact. The target would then look like a fetched one. */
     tf_noted_position own;
     if (is_empty && lanes->config->start == TF_BRIDGE_START_ALL &&
-        !tf_hub_note_find_position(lanes->view.hub, start->position_key, &own)) {
-        tf_hub_note_set_position(tf_local_hub_enter(lanes->node), start->position_key, (tf_noted_position){.seq = 1});
+        !find_position(lanes->view.hub, start->position_key, &own)) {
+        set_position(lanes, start->position_key, (tf_noted_position){.seq = 1});
     }
 }
 
@@ -63,7 +79,7 @@ bool tf_pull_start_find_skipped(tf_pull_start *start, const tf_lanes *lanes, con
         return true;
     }
     tf_noted_position own = {0};
-    (void)tf_hub_note_find_position(lanes->view.hub, start->position_key, &own);
+    (void)find_position(lanes->view.hub, start->position_key, &own);
     if (subscribed->seq <= own.seq) { /* also in another epoch, because a restore keeps the seqs */
         return true;
     }
@@ -80,24 +96,28 @@ bool tf_pull_start_find_skipped(tf_pull_start *start, const tf_lanes *lanes, con
 /* Whether an operator has removed the peer's cursor to fetch the messages again. A restore of PostgreSQL or of a
  * snapshot also keeps the epoch, but usually leaves an older cursor or an older last message. A start before the first
  * stored message counts as resumed even without a cursor. */
-static bool is_refetch(const tf_pull_start *start, const tf_store_cursor *began, const tf_node_event *subscribed)
+static bool is_refetch(const tf_pull_start *start, const tf_pull_beginning *began, const tf_node_event *subscribed)
 {
     const bool has_cursor = subscribed->resumed && (subscribed->seq > 1 || subscribed->first == 1);
-    return start->is_target_empty && subscribed->epoch == began->epoch && subscribed->seq < began->next &&
-           !has_cursor && subscribed->head + 1 >= began->next && subscribed->timestamp_ms >= began->moved_ms;
+    return start->is_target_empty && subscribed->epoch == began->epoch && subscribed->seq < began->seq && !has_cursor &&
+           subscribed->head + 1 >= began->seq && subscribed->timestamp_ms >= began->head_time_ms;
 }
 
 void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed)
 {
     tf_hub *hub = tf_local_hub_enter(lanes->node);
-    tf_store_cursor began = {.epoch = subscribed->epoch, .next = subscribed->seq, .moved_ms = subscribed->timestamp_ms};
-    tf_store_cursor refetch;
-    if (start->is_wanted && began.next > 1 && began.next < TF_STORE_SEQ_END) {
-        tf_hub_note_add(hub, start->key, began);
+    tf_pull_beginning began = {
+        .epoch = subscribed->epoch, .seq = subscribed->seq, .head_time_ms = subscribed->timestamp_ms};
+    tf_store_cursor note;
+    if (start->is_wanted && began.seq > 1 && began.seq < TF_STORE_SEQ_END) {
+        tf_hub_note_add(hub, start->key, tf_pull_beginning_encode(began));
     }
-    const bool has_begun = tf_hub_note_find(hub, start->key, &began);
+    const bool has_begun = tf_hub_note_find(hub, start->key, &note);
+    if (has_begun) {
+        began = tf_pull_beginning_decode(&note);
+    }
     if (has_begun && is_refetch(start, &began, subscribed)) {
-        tf_hub_note_add(hub, start->refetch_key, began);
+        tf_hub_note_add(hub, start->refetch_key, tf_pull_beginning_encode(began));
     }
     *start = (tf_pull_start){.key = start->key,
                              .refetch_key = start->refetch_key,
@@ -105,13 +125,13 @@ void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const
                              .expired_key = start->expired_key,
                              .epoch = subscribed->epoch};
     tf_noted_position expired;
-    if (tf_hub_note_find_position(hub, start->expired_key, &expired) && expired.epoch != subscribed->epoch) {
+    if (find_position(hub, start->expired_key, &expired) && expired.epoch != subscribed->epoch) {
         start->passed_epoch = expired.epoch;
         start->passed_end = expired.seq;
     }
-    if (has_begun && !tf_hub_note_find(hub, start->refetch_key, &refetch)) {
-        start->seq = began.next;
-        start->time_ms = began.moved_ms;
+    if (has_begun && !tf_hub_note_find(hub, start->refetch_key, &note)) {
+        start->seq = began.seq;
+        start->time_ms = began.head_time_ms;
         if (subscribed->epoch != began.epoch) {
             start->later_epoch = subscribed->epoch;
         }
@@ -125,11 +145,11 @@ void tf_pull_start_confirmed(tf_pull_start *start, const tf_lanes *lanes, uint64
         return;
     }
     if (lanes->config->start == TF_BRIDGE_START_ALL) {
-        tf_hub_note_set_position(tf_local_hub_enter(lanes->node), start->position_key, position);
+        set_position(lanes, start->position_key, position);
     }
     /* A message that a wrong clock made expire is alive again in a backup, and must not follow newer ones. */
     if (start->expired_end != 0 && done >= start->expired_end) {
-        tf_hub_note_set_position(tf_local_hub_enter(lanes->node), start->expired_key, position);
+        set_position(lanes, start->expired_key, position);
         start->expired_end = 0;
     }
 }

@@ -2,9 +2,9 @@
 
 #include <xxhash.h>
 
+#include "node/hub/hidden_cursor.h"
 #include "node/hub/hub_defer.h"
 #include "node/hub/hub_mirror.h"
-#include "node/rpc/push.h"
 #include "node/runtime/enrollment.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
@@ -48,15 +48,14 @@ void tf_push_record_flush(tf_push_record *record)
 
 void tf_push_record_load(tf_push_record *record, const tf_store_channel *source, uint64_t next)
 {
-    const tf_store *store = record->lanes->view.store;
-    tf_store_cursor *generation = &record->generation.value;
+    const tf_slice name = record->cursor.value.name;
     tf_store_cursor stored;
-    if (store->table->cursor_find(store->ctx, source->number, &generation->owner, generation->name, &stored) != TF_OK) {
-        stored = (tf_store_cursor){0};
+    tf_push_generation generation = {0};
+    if (tf_hidden_cursor_find(record->lanes->view.store, source->number, name, &stored)) {
+        generation = tf_push_generation_decode(&stored);
     }
-    generation->channel = record->cursor.value.channel = source->number;
-    generation->epoch = stored.epoch;
-    generation->next = stored.next;
+    record->generation.value = tf_push_generation_encode(source->number, name, generation);
+    record->cursor.value.channel = source->number;
     record->cursor.value.epoch = source->epoch;
     record->cursor.value.next = next;
 }
@@ -84,19 +83,18 @@ void tf_push_record_move(tf_push_record *record, uint64_t next, bool is_urgent)
     }
 }
 
-/* The upper half of the hidden cursor's epoch. The generation is the lower half. */
-static uint64_t peer_tag(const tf_node_id *peer)
+static uint32_t peer_tag(const tf_node_id *peer)
 {
-    return XXH3_64bits(peer, sizeof(*peer)) & ~(uint64_t)TF_PUSH_GENERATION_MAX;
+    return (uint32_t)(XXH3_64bits(peer, sizeof(*peer)) >> 32);
 }
 
 uint64_t tf_push_record_generation(const tf_push_record *record)
 {
+    const tf_push_generation generation = tf_push_generation_decode(&record->generation.value);
     const tf_relay_keys peer = tf_node_relay_keys(record->lanes->node, &record->lanes->config->peer);
     for (size_t i = 0; i < peer.count; i++) {
-        const uint64_t generation = record->generation.value.epoch ^ peer_tag(&peer.ids[i]);
-        if (generation <= TF_PUSH_GENERATION_MAX) {
-            return generation;
+        if (generation.peer_tag == peer_tag(&peer.ids[i])) {
+            return generation.number;
         }
     }
     return 0;
@@ -104,21 +102,22 @@ uint64_t tf_push_record_generation(const tf_push_record *record)
 
 uint64_t tf_push_record_start(const tf_push_record *record)
 {
-    return record->generation.value.next;
+    return tf_push_generation_decode(&record->generation.value).start;
 }
 
 void tf_push_record_set_generation(tf_push_record *record, uint64_t generation, uint64_t start)
 {
     tf_store_cursor *value = &record->generation.value;
-    uint64_t epoch = generation != 0 ? peer_tag(&record->lanes->config->peer) | generation : 0;
-    if (value->epoch == epoch) {
-        return;
+    const tf_push_generation before = tf_push_generation_decode(value);
+    tf_push_generation after = {0};
+    if (generation != 0) {
+        const bool is_same = generation == tf_push_record_generation(record); /* the peer's key may still be new */
+        after = (tf_push_generation){.peer_tag = peer_tag(&record->lanes->config->peer),
+                                     .number = (uint32_t)generation,
+                                     .start = is_same ? before.start : start};
     }
-    if (generation == 0) {
-        value->next = 0;
-    } else if (generation != tf_push_record_generation(record)) { /* otherwise only the peer's key is new */
-        value->next = start;
+    if (after.peer_tag != before.peer_tag || after.number != before.number) {
+        *value = tf_push_generation_encode(value->channel, value->name, after);
+        moved(record, &record->generation, true);
     }
-    value->epoch = epoch;
-    moved(record, &record->generation, true);
 }

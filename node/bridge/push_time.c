@@ -1,62 +1,44 @@
 #include "node/bridge/push_time.h"
 
-#include "node/base/name.h"
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_time.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
-#include "node/sys/quantity.h"
 #include "paths/system.h"
 
-#define PREFIX "time:"
-#define PREFIX_LEN (sizeof(PREFIX) - 1)
-#define SEQ_DIGITS 20
 #define AWAITED_ATTEMPTS 4u /* they take 10 s, which is longer than a commit on a slow card */
 
-static const tf_node_id hidden_owner;
-
-/* 0: it is no note, or one of a channel that this one has replaced. */
-static uint64_t first_of(const tf_store_cursor *cursor)
+/* Returns the note that applies to `seq`. *end is the first seq of the next note. */
+static tf_time_note find_note(const tf_store *store, uint64_t channel, uint64_t seq, uint64_t *end)
 {
-    const tf_slice name = cursor->name;
-    const bool has_prefix = name.len > PREFIX_LEN && memcmp(name.data, PREFIX, PREFIX_LEN) == 0;
-    if (!has_prefix || cursor->next <= 1) {
-        return 0;
-    }
-    uint64_t first = 0;
-    return tf_count_parse(&first, tf_slice_of(name.data + PREFIX_LEN, name.len - PREFIX_LEN)) == TF_OK ? first : 0;
-}
-
-static tf_time_note find_note(const tf_store *store, uint64_t channel, uint64_t seq)
-{
-    tf_time_note note = {.end = UINT64_MAX};
-    size_t at = tf_store_seek_cursors(store, channel, &hidden_owner);
-    for (tf_store_cursor cursor; tf_store_next_cursor_of(store, channel, &hidden_owner, &at, &cursor);) {
-        const uint64_t first = first_of(&cursor);
-        if (first > seq && first < note.end) {
-            note.end = first;
-        } else if (first <= seq && first > note.first) {
-            note = (tf_time_note){first, note.end, cursor.next, cursor.epoch};
+    tf_time_note found = {0};
+    size_t at = tf_store_seek_cursors(store, channel, &tf_hidden_owner);
+    *end = UINT64_MAX;
+    for (tf_store_cursor cursor; tf_store_next_cursor_of(store, channel, &tf_hidden_owner, &at, &cursor);) {
+        const tf_time_note note = tf_time_note_decode(&cursor);
+        if (note.first > seq && note.first < *end) {
+            *end = note.first;
+        } else if (note.first <= seq && note.first > found.first) {
+            found = note;
         }
     }
-    return note;
+    return found;
 }
 
 static void put_note(tf_hub *hub, const tf_store_channel *source, tf_time_note note)
 {
-    uint8_t name[PREFIX_LEN + SEQ_DIGITS] = PREFIX;
-    const tf_store_cursor cursor = {.name = tf_slice_of(name, PREFIX_LEN + tf_decimal(note.first, name + PREFIX_LEN)),
-                                    .epoch = note.lag_ms,
-                                    .next = note.below_ms};
+    uint8_t name[TF_CURSOR_NAME_MAX];
+    const tf_store_cursor cursor = tf_time_note_encode(note, name);
     (void)tf_hub_cursor_put(hub, NULL, source, &cursor);
 }
 
 /* Keeps the note that applies to the channel's first message. */
 static void delete_trimmed_notes(tf_hub *hub, const tf_store *store, const tf_store_channel *source)
 {
-    uint64_t first = find_note(store, source->number, source->first).first;
+    uint64_t end = 0;
+    uint64_t first = find_note(store, source->number, source->first, &end).first;
     while (first != 0) {
-        first = find_note(store, source->number, first - 1).first;
+        first = find_note(store, source->number, first - 1, &end).first;
         if (first != 0) {
             put_note(hub, source, (tf_time_note){.first = first});
         }
@@ -124,10 +106,11 @@ bool tf_push_time_correct(tf_push_time *time, tf_lanes *lanes, const char *sourc
         const uint64_t first_own = lag->ms != 0 ? tf_clock_lag_first_seq(lag, channel) : UINT64_MAX;
         *time = (tf_push_time){.channel = channel, .first_own = first_own};
     }
-    const tf_time_note own = {time->first_own, UINT64_MAX, (uint64_t)lag->below_ms, (uint64_t)lag->ms};
-    const bool has_left_note = message->seq < time->note.first || message->seq >= time->note.end;
+    const tf_time_note own = {
+        .first = time->first_own, .below_ms = (uint64_t)lag->below_ms, .lag_ms = (uint64_t)lag->ms};
+    const bool has_left_note = message->seq < time->note.first || message->seq >= time->note_end;
     if (has_left_note || lacks_note(time, own, *message)) {
-        time->note = find_note(lanes->view.store, channel, message->seq);
+        time->note = find_note(lanes->view.store, channel, message->seq, &time->note_end);
     }
     if (!lacks_note(time, own, *message)) {
         time->attempts = 0;

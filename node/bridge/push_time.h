@@ -1,26 +1,21 @@
 /* Adds the clock's lag (tf_clock_lag) to the times of a push. Fingerprints and MQTT backends name a message by
  * its time, so every send takes the correction from a note that was stored before the first.
  *
- * A note is a hidden cursor of the source, "time:FIRST". From that seq to the next note, it adds its `epoch` to the
- * times below its `next`. A process writes only the note of its own messages, and only raises `next`. */
+ * A note is a hidden cursor of the source. A process writes only the note of its own messages, and only raises its
+ * `below_ms`. */
 #ifndef TF_NODE_BRIDGE_PUSH_TIME_H
 #define TF_NODE_BRIDGE_PUSH_TIME_H
 
 #include "node/base/bridge_id.h"
 #include "node/bridge/lane.h"
-
-typedef struct tf_time_note {
-    uint64_t first; /* 0: these messages have none */
-    uint64_t end;
-    uint64_t below_ms;
-    uint64_t lag_ms;
-} tf_time_note;
+#include "node/hub/hidden_cursor.h"
 
 /* To be embedded. Zero-initialize it. */
 typedef struct tf_push_time {
     uint64_t channel;
     uint64_t first_own; /* tf_clock_lag_first_seq; UINT64_MAX without a lag */
-    tf_time_note note;  /* of the last message */
+    tf_time_note note;  /* of the last message; its `first` is 0 if there is none */
+    uint64_t note_end;  /* the first seq of the next note */
     unsigned attempts;  /* to store the note that is missing now */
     tf_time retry_at;
 } tf_push_time;

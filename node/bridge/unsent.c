@@ -1,6 +1,7 @@
 #include "node/bridge/unsent.h"
 
 #include "node/bridge/peer_note.h"
+#include "node/hub/hidden_cursor.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/sys/edge_mem.h"
@@ -25,17 +26,16 @@ void tf_unsent_end(tf_unsent *unsent)
     tf_lease_end(&unsent->query, tf_edge_now());
 }
 
-/* The note's `epoch` tells the total from that of a store that it has replaced, and `next` is one above the total. */
 void tf_unsent_add(tf_unsent *unsent, uint64_t messages)
 {
     const tf_lanes *lanes = unsent->lanes;
     tf_store_cursor note;
-    if (!tf_hub_note_find(lanes->view.hub, key_of(lanes), &note)) {
-        note = (tf_store_cursor){.epoch = tf_rand_u64(tf_edge_rand()) | 1u, .next = 1};
-    }
-    tf_hub_note_raise(
-        lanes->view.hub, key_of(lanes),
-        (tf_store_cursor){.epoch = note.epoch, .next = note.next + messages, .moved_ms = tf_hub_wall(lanes->view.hub)});
+    tf_unsent_total total = tf_hub_note_find(lanes->view.hub, key_of(lanes), &note)
+                                ? tf_unsent_total_decode(&note)
+                                : (tf_unsent_total){.store_tag = tf_rand_u64(tf_edge_rand()) | 1u};
+    total.messages += messages;
+    total.changed_ms = tf_hub_wall(lanes->view.hub);
+    tf_hub_note_raise(lanes->view.hub, key_of(lanes), tf_unsent_total_encode(total));
     unsent->is_due = true;
 }
 
@@ -48,7 +48,9 @@ void tf_unsent_report(tf_unsent *unsent)
     if (lanes->client == NULL || !tf_hub_note_find(lanes->view.hub, key_of(lanes), &note)) {
         return;
     }
-    unsent->exchange.args.claim = (tf_push_claim){.source = note.epoch, .next = note.next, .lost = note.next - 1};
+    const tf_unsent_total total = tf_unsent_total_decode(&note);
+    unsent->exchange.args.claim =
+        (tf_push_claim){.source = total.store_tag, .next = total.messages + 1, .lost = total.messages};
     if (tf_lease_query(&unsent->query, lanes->client, tf_edge_now(), &unsent->exchange) != TF_OK) {
         tf_log_event(lanes->view.log, TF_LOG_WARN, "bridge_loss_not_reported", NULL);
     }

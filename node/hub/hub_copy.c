@@ -1,14 +1,12 @@
 /* Stores a home's messages and gaps under the home's numbers (N8).
  *
  * A rollback of the home shows only in the timestamp and id hash of the copy's head. When the head is trimmed or is a
- * gap, they are saved in a cursor of the all-zero key: `next` is head + 1, `epoch` the hash, `moved_ms` the time. */
+ * gap, they are saved in a hidden cursor. */
 #include "node/base/name.h"
+#include "node/hub/hidden_cursor.h"
 #include "node/hub/hub_internal.h"
 
 #define TIMESTAMP_END ((uint64_t)1 << 52) /* the range of a timeline */
-#define HEAD_CURSOR tf_slice_str("head")
-
-static const tf_node_id nobody;
 
 static tf_pending *new_copy(tf_hub *hub, tf_channel *channel, uint64_t last, size_t bytes, size_t cost)
 {
@@ -65,14 +63,16 @@ tf_err tf_hub_copy_message(tf_hub *hub, tf_channel *channel, const tf_activity *
 
 static bool save_head(tf_hub *hub, tf_channel *channel, tf_seen head)
 {
-    tf_pending *pending = tf_hub_pending_new(hub, NULL, TF_STORE_CURSOR, channel, HEAD_CURSOR.len);
+    head.timestamp_ms = head.timestamp_ms < TIMESTAMP_END ? head.timestamp_ms : 0;
+    const tf_store_cursor cursor = tf_mirror_head_encode(head);
+    tf_pending *pending = tf_hub_pending_new(hub, NULL, TF_STORE_CURSOR, channel, cursor.name.len);
     if (pending == NULL) {
         return false;
     }
-    tf_hub_pending_fill(pending, &(tf_args_send){.client_id = HEAD_CURSOR});
-    pending->seq = head.seq + 1;
-    pending->epoch = head.id_hash;
-    pending->timestamp_ms = head.timestamp_ms < TIMESTAMP_END ? (int64_t)head.timestamp_ms : 0;
+    tf_hub_pending_fill(pending, &(tf_args_send){.client_id = cursor.name});
+    pending->seq = cursor.next;
+    pending->epoch = cursor.epoch;
+    pending->timestamp_ms = cursor.moved_ms;
     tf_hub_gather(hub, pending);
     return true;
 }
@@ -150,9 +150,9 @@ bool tf_hub_stored_seen(const tf_hub *hub, tf_slice name, tf_seen *out)
     tf_store_presence presence = store->table->read(store->ctx, channel.number, channel.head, &stored);
     if (presence == TF_STORE_HERE) {
         *out = tf_seen_of(stored.seq, (uint64_t)stored.timestamp_ms, stored.client_id);
-    } else if (store->table->cursor_find(store->ctx, channel.number, &nobody, HEAD_CURSOR, &saved) == TF_OK &&
-               saved.next == channel.head + 1) {
-        *out = (tf_seen){channel.head, (uint64_t)saved.moved_ms, saved.epoch};
+    } else if (tf_hidden_cursor_find(store, channel.number, TF_MIRROR_HEAD_NAME, &saved) &&
+               tf_mirror_head_decode(&saved).seq == channel.head) {
+        *out = tf_mirror_head_decode(&saved);
     } else if (is_trimmed) { /* by release 0.2, or there was no room for the cursor */
         out->timestamp_ms = (uint64_t)channel.timestamp_ms;
     }

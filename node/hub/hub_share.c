@@ -1,6 +1,7 @@
 #include "node/hub/hub_share.h"
 
 #include "node/base/pattern.h"
+#include "node/hub/hidden_cursor.h"
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_push.h"
@@ -78,19 +79,19 @@ static tf_err look(const tf_port *port, tf_channel *channel, uint64_t size)
  * have followed, the keys before it are forgotten. */
 static void forget_early(tf_hub *hub, tf_channel *channel)
 {
-    const tf_store_cursor head = {.name = tf_slice_str("keys"),
-                                  .epoch = channel->epoch,
-                                  .next = channel->head + 1,
-                                  .moved_ms = channel->timestamp_ms};
-    tf_store_cursor noted;
+    tf_store_cursor cursor;
     tf_store_channel stored;
-    if (hub->store.table->cursor_find(hub->store.ctx, channel->number, &head.owner, head.name, &noted) == TF_OK &&
-        (head.next < noted.next + BRIDGED_KEYS_LEAST + channel->share.size / TF_KEY_COST_MAX / 2 ||
-         !tf_hub_forget_keys(hub, channel, noted.moved_ms))) {
-        return;
+    if (tf_hidden_cursor_find(&hub->store, channel->number, TF_KEY_HORIZON_NAME, &cursor)) {
+        const tf_key_horizon noted = tf_key_horizon_decode(&cursor);
+        if (channel->head < noted.head + BRIDGED_KEYS_LEAST + channel->share.size / TF_KEY_COST_MAX / 2 ||
+            !tf_hub_forget_keys(hub, channel, noted.timestamp_ms)) {
+            return;
+        }
     }
     if (tf_hub_find_stored(hub, tf_channel_name(channel), &stored) == TF_OK) {
-        (void)tf_hub_cursor_put(hub, NULL, &stored, &head);
+        cursor = tf_key_horizon_encode(
+            (tf_key_horizon){.epoch = channel->epoch, .head = channel->head, .timestamp_ms = channel->timestamp_ms});
+        (void)tf_hub_cursor_put(hub, NULL, &stored, &cursor);
     }
 }
 

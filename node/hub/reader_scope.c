@@ -4,15 +4,12 @@
 
 #include "node/base/name.h"
 #include "node/base/pattern.h"
+#include "node/hub/hidden_cursor.h"
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_watch.h"
 #include "node/hub/readers.h"
-
-#define MARK_PREFIX "named:"
-#define MARK_PREFIX_LEN (sizeof(MARK_PREFIX) - 1)
-#define MARK_LEN (MARK_PREFIX_LEN + 16) /* with a hash in hexadecimal */
 
 static uint64_t mix(uint64_t hash, tf_slice text)
 {
@@ -38,11 +35,10 @@ static bool next_pattern(tf_hub *hub, const tf_store_cursor *reader, tf_slice ch
 
 /* -- single channels inside a pattern ------------------------------------------------------------------------------ */
 
-static tf_store_cursor mark_of(const tf_store_cursor *reader, uint8_t name[MARK_LEN])
+static tf_store_cursor mark_of(const tf_store_cursor *reader, bool is_set, uint8_t name[TF_CURSOR_NAME_MAX])
 {
-    memcpy(name, MARK_PREFIX, MARK_PREFIX_LEN);
-    tf_hex16(hash_of(&reader->owner, reader->name), name + MARK_PREFIX_LEN);
-    return (tf_store_cursor){.name = tf_slice_of(name, MARK_LEN)};
+    const tf_reader_mark mark = {.reader_hash = hash_of(&reader->owner, reader->name), .is_set = is_set};
+    return tf_reader_mark_encode(mark, name);
 }
 
 static bool is_stored(const tf_hub *hub, uint64_t channel, const tf_store_cursor *cursor)
@@ -53,17 +49,16 @@ static bool is_stored(const tf_hub *hub, uint64_t channel, const tf_store_cursor
 
 static bool is_marked(const tf_hub *hub, uint64_t channel, const tf_store_cursor *reader)
 {
-    uint8_t name[MARK_LEN];
-    const tf_store_cursor mark = mark_of(reader, name);
+    uint8_t name[TF_CURSOR_NAME_MAX];
+    const tf_store_cursor mark = mark_of(reader, true, name);
     return is_stored(hub, channel, &mark);
 }
 
 /* If that fails, the reader's next run tries again. */
 static void set_mark(tf_hub *hub, const tf_store_channel *channel, const tf_store_cursor *reader, bool is_wanted)
 {
-    uint8_t name[MARK_LEN];
-    tf_store_cursor mark = mark_of(reader, name);
-    mark.next = is_wanted ? 1 : 0;
+    uint8_t name[TF_CURSOR_NAME_MAX];
+    const tf_store_cursor mark = mark_of(reader, is_wanted, name);
     if (is_stored(hub, channel->number, &mark) != is_wanted) {
         (void)tf_hub_cursor_put(hub, NULL, channel, &mark);
     }

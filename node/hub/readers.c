@@ -3,6 +3,8 @@
 #include <xxhash.h>
 
 #include "node/base/keep.h"
+#include "node/base/name.h"
+#include "node/hub/hidden_cursor.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/lazy_cursor.h"
 #include "proto/amounts.h"
@@ -11,11 +13,14 @@
 #define PREFIX_LEN (sizeof(PREFIX) - 1)
 #define TARGET_DIGITS 8u
 #define TARGET_LEN (1 + TARGET_DIGITS) /* with its colon */
+#define TIME_PREFIX "time:"
+#define TIME_PREFIX_LEN (sizeof(TIME_PREFIX) - 1)
+#define MARK_PREFIX "named:"
+#define MARK_PREFIX_LEN (sizeof(MARK_PREFIX) - 1)
 
 _Static_assert(PREFIX_LEN + TF_PEER_NAME_MAX + TARGET_LEN <= TF_CURSOR_NAME_MAX, "every section's name must fit");
 
 const tf_node_id tf_broker_push_owner = {"twofold MQTT broker bridges"};
-static const tf_node_id hidden_owner;
 
 /* -- names and owners ---------------------------------------------------------------------------------------------- */
 
@@ -85,9 +90,32 @@ bool tf_cursor_has_same_target(tf_slice name, tf_slice other)
     return memcmp(name.data + name.len - TARGET_LEN, other.data + other.len - TARGET_LEN, TARGET_LEN) == 0;
 }
 
+tf_slice tf_cursor_name_time(uint64_t seq, uint8_t out[TF_CURSOR_NAME_MAX])
+{
+    memcpy(out, TIME_PREFIX, TIME_PREFIX_LEN);
+    return tf_slice_of(out, TIME_PREFIX_LEN + tf_decimal(seq, out + TIME_PREFIX_LEN));
+}
+
+tf_slice tf_cursor_name_mark(uint64_t reader_hash, uint8_t out[TF_CURSOR_NAME_MAX])
+{
+    memcpy(out, MARK_PREFIX, MARK_PREFIX_LEN);
+    tf_hex16(reader_hash, out + MARK_PREFIX_LEN);
+    return tf_slice_of(out, MARK_PREFIX_LEN + 16);
+}
+
+uint64_t tf_cursor_time_seq(tf_slice name)
+{
+    uint8_t expected[TF_CURSOR_NAME_MAX];
+    uint64_t seq = 0;
+    for (size_t i = TIME_PREFIX_LEN; i < name.len && name.data[i] >= '0' && name.data[i] <= '9'; i++) {
+        seq = seq * 10 + (uint64_t)(name.data[i] - '0');
+    }
+    return tf_slice_eq(name, tf_cursor_name_time(seq, expected)) ? seq : 0;
+}
+
 bool tf_cursor_is_hidden(const tf_node_id *owner)
 {
-    return tf_node_id_eq(owner, &hidden_owner);
+    return tf_node_id_eq(owner, &tf_hidden_owner);
 }
 
 /* -- readers ------------------------------------------------------------------------------------------------------- */
@@ -137,7 +165,7 @@ static bool has_namesake(const tf_hub *hub, const tf_store_cursor *cursor, const
 
 bool tf_readers_has_pushed(const tf_hub *hub, const tf_channel_reader *reader)
 {
-    return has_target(reader->cursor.name) && has_namesake(hub, &reader->cursor, &hidden_owner);
+    return has_target(reader->cursor.name) && has_namesake(hub, &reader->cursor, &tf_hidden_owner);
 }
 
 /* A push under a former key looks like a peer's pull. But only a push has a namesake: its hidden cursor, or the cursor

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "node/hub/hidden_cursor.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/runtime/peer.h"
 #include "node/runtime/warnings.h"
@@ -35,9 +36,9 @@ static bool has_online_peer(const tf_front_host *host)
 
 static void load(tf_mqtt_drop_warning *warning, tf_hub *hub)
 {
-    tf_noted_position note;
-    if (tf_hub_note_find_position(hub, NOTE_KEY, &note)) {
-        warning->dropped_ms = warning->saved_ms = (int64_t)note.seq;
+    tf_store_cursor note;
+    if (tf_hub_note_find(hub, NOTE_KEY, &note)) {
+        warning->dropped_ms = warning->saved_ms = tf_last_drop_decode(&note);
     }
     warning->is_loaded = true;
 }
@@ -45,7 +46,7 @@ static void load(tf_mqtt_drop_warning *warning, tf_hub *hub)
 static void save(tf_mqtt_drop_warning *warning, tf_hub *hub)
 {
     warning->saved_ms = warning->dropped_ms;
-    tf_hub_note_set_position(hub, NOTE_KEY, (tf_noted_position){.seq = (uint64_t)warning->dropped_ms});
+    tf_hub_note_replace(hub, NOTE_KEY, tf_last_drop_encode(warning->dropped_ms));
 }
 
 static void note_drop(tf_mqtt_drop_warning *warning, const tf_mqtt_broker *broker)
