@@ -4,6 +4,7 @@
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
 #include "node/cli/suggest.h"
+#include "node/front/json.h"
 
 typedef struct ref {
     tf_cli cli;
@@ -87,63 +88,57 @@ static int list_own(ref *r, const char *uri)
 
 /* -- everybody's, by the socket ------------------------------------------------------------------------------------ */
 
-/* The value of a field of a line: what the relay writes there has no escapes and no blanks. Empty: not there. */
-static tf_slice field(const char *line, const char *name)
+/* Integers above 2^63, which Jansson cannot hold, become strings of their digits. NULL: the line is not JSON. */
+static json_t *parse_line(tf_slice line)
 {
-    char key[32];
-    int len = snprintf(key, sizeof(key), "\"%s\":", name);
-    const char *at = strstr(line, key);
-    if (at == NULL) {
-        return tf_slice_of(NULL, 0);
+    const char *problem = NULL;
+    json_t *object = tf_json_parse(line, &problem);
+    for (void *at = json_object_iter(object); at != NULL; at = json_object_iter_next(object, at)) {
+        const tf_slice digits = tf_json_number(json_object_iter_value(at), line);
+        if (digits.len > 0) {
+            TF_REPORT_ADD(object, tf_field_text(json_object_iter_key(at), digits));
+        }
     }
-    at += len;
-    at += *at == '"' ? 1 : 0;
-    return tf_slice_of(at, strcspn(at, "\",}\n"));
+    return object;
 }
 
-/* Jansson cannot parse these lines, whose integers may exceed 2^63. */
-static json_t *row_of_line(const char *line)
-{
-    static const char *const names[] = {"session", "ref", "kind", "role", "mentioned", "retired", "count"};
-    tf_slice peer = field(line, "peer");
-    tf_slice local = field(line, "local");
-    json_t *row = TF_OBJECT(tf_field_text("peer", tf_slice_of(peer.data, peer.len < 12 ? peer.len : 12)),
-                            tf_field_if(!tf_slice_eq(local, tf_slice_str("0")), tf_field_text("local", local)),
-                            tf_field_bool("revoked", tf_slice_eq(field(line, "revoked"), tf_slice_str("true"))));
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        tf_slice value = field(line, names[i]);
-        TF_REPORT_ADD(row, tf_field_if(value.len > 0, tf_field_text(names[i], value)));
-    }
-    return row;
-}
-
-static void put_summary(const char *line, tf_slice type)
+static void put_summary(const json_t *summary)
 {
     static const char *const names[] = {"session", "sent",          "received",        "processed",   "exports",
                                         "imports", "promises_ours", "promises_theirs", "retirements", "waiting",
                                         "records", "held",          "fences"};
-    (void)fprintf(tf_out(), "# %.*s", (int)type.len, (const char *)type.data);
+    tf_report_render(tf_out(), summary, "# {type}");
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        tf_slice value = field(line, names[i]);
-        if (value.len > 0) {
-            (void)fprintf(tf_out(), " %s %.*s", names[i], (int)value.len, (const char *)value.data);
+        char layout[64];
+        if (json_object_get(summary, names[i]) != NULL) {
+            (void)snprintf(layout, sizeof(layout), " %s {%s}", names[i], names[i]);
+            tf_report_render(tf_out(), summary, layout);
         }
     }
     (void)putchar_unlocked('\n');
+}
+
+static void put_as_text(ref *r, tf_slice line)
+{
+    json_t *object = parse_line(line);
+    if (tf_json_is(json_object_get(object, "type"), "ref")) {
+        const tf_slice peer = tf_json_slice(json_object_get(object, "peer"));
+        put_row(r, TF_REPORT_ADD(object, tf_field_text("peer", tf_slice_of(peer.data, peer.len < 12 ? peer.len : 12))));
+    } else if (object != NULL) {
+        put_summary(object);
+        json_decref(object);
+    }
 }
 
 static bool put_line(void *ctx, const char *line, size_t len)
 {
     ref *r = ctx;
     bool broken_pipe = false;
-    tf_slice type = field(line, "type");
-    r->is_whole = tf_slice_eq(type, tf_slice_str("node"));
+    r->is_whole = strstr(line, "\"type\":\"node\"") != NULL; /* --json copies long lists without parsing them */
     if (r->cli.json) {
         (void)fwrite(line, 1, len, tf_out());
-    } else if (tf_slice_eq(type, tf_slice_str("ref"))) {
-        put_row(r, row_of_line(line));
     } else {
-        put_summary(line, type);
+        put_as_text(r, tf_slice_of(line, len));
     }
     if (ferror(stdout) != 0 && !tf_out_flush("ref", &broken_pipe)) {
         r->code = broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;

@@ -1,4 +1,4 @@
-/* The user's programs in the text and JSON reports. */
+/* The user's programs in the text report. */
 #include <inttypes.h>
 
 #include "node/lab/report.h"
@@ -6,11 +6,6 @@
 /* Enough for the summary of a test runner, and for a traceback. */
 #define LINES_IF_PASSED 10u
 #define LINES_IF_FAILED 60u
-
-static const char *const outcome_names[] = {[TF_LAB_UNFINISHED] = "interrupted",
-                                            [TF_LAB_EXITED] = "exited",
-                                            [TF_LAB_STOPPED] = "stopped",
-                                            [TF_LAB_TIMED_OUT] = "timeout"};
 
 const char *tf_lab_outcome_text(const tf_lab_program *program, char out[TF_LAB_SENTENCE_MAX])
 {
@@ -74,28 +69,4 @@ void tf_lab_report_programs(const tf_lab_report *report, FILE *out)
             (void)fprintf(out, "%s %s\n", node->name, tf_lab_outcome_text(program, text));
         }
     }
-}
-
-void tf_lab_report_programs_json(const tf_lab_report *report, FILE *out)
-{
-    const char *separator = "";
-    (void)fputc('[', out);
-    for (uint32_t i = 0; i < report->s->node_count; i++) {
-        const tf_scenario_node *node = &report->s->nodes[i];
-        const tf_lab_program *program = &report->results->programs[i];
-        if (!tf_scenario_has_program(node)) {
-            continue;
-        }
-        (void)fprintf(out, "%s{\"name\":\"%s\",\"command\":\"", separator, node->name);
-        tf_lab_escape(tf_slice_str(node->command), TF_LAB_JSON, out);
-        (void)fprintf(out,
-                      "\",\"passed\":%s,\"outcome\":\"%s\",\"status\":%d,\"starts\":%u,\"elapsed_us\":%" PRIu64
-                      ",\"output_bytes\":%" PRIu64 ",\"output\":\"",
-                      tf_lab_program_has_passed(program) ? "true" : "false", outcome_names[program->outcome],
-                      program->status, program->starts, program->elapsed, program->output_bytes);
-        tf_lab_escape(tf_slice_of(program->output, program->output_len), TF_LAB_JSON, out);
-        (void)fputs("\"}", out);
-        separator = ",";
-    }
-    (void)fputc(']', out);
 }

@@ -5,27 +5,40 @@
 #include "node/sys/unsafe_text.h"
 #include "proto/mp.h"
 
+size_t tf_json_escape(tf_slice text, size_t at, char out[TF_JSON_ESCAPE_MAX])
+{
+    const uint8_t c = text.data[at];
+    if (c == '"' || c == '\\' || c == '\n' || c == '\t') {
+        out[0] = '\\';
+        out[1] = (char)(c == '\n' ? 'n' : c == '\t' ? 't' : c);
+        out[2] = '\0';
+        return 1;
+    }
+    const tf_unsafe_char unsafe = c < 0x20 || c == 0x7f ? (tf_unsafe_char){1, c} : tf_unsafe_char_at(text, at);
+    if (unsafe.len > 0) {
+        (void)snprintf(out, TF_JSON_ESCAPE_MAX, "\\u%04x", (unsigned)(uint16_t)unsafe.code);
+    }
+    return unsafe.len;
+}
+
+/* `sub --json` runs this for every message. Jansson would cost several times as much. */
 static void put_json_string(FILE *out, tf_slice text)
 {
     (void)putc_unlocked('"', out);
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i];
-        tf_unsafe_char unsafe = tf_unsafe_char_at(text, i);
-        if (c == '"' || c == '\\') {
-            (void)putc_unlocked('\\', out);
+    for (size_t at = 0; at < text.len;) {
+        char escape[TF_JSON_ESCAPE_MAX];
+        const uint8_t c = text.data[at];
+        const bool is_plain = c >= ' ' && c <= '~' && c != '"' && c != '\\'; /* saves a call for most bytes */
+        const size_t len = is_plain ? 0 : tf_json_escape(text, at, escape);
+        if (len == 0) {
             (void)putc_unlocked(c, out);
-        } else if (c == '\n') {
-            (void)fputs("\\n", out);
-        } else if (c == '\t') {
-            (void)fputs("\\t", out);
-        } else if (c < 0x20 || c == 0x7f) {
-            (void)fprintf(out, "\\u%04x", c);
-        } else if (unsafe.len > 0) {
-            (void)fprintf(out, "\\u%04x", unsafe.code);
-            i += unsafe.len - 1;
-        } else {
-            (void)putc_unlocked(c, out);
+            at++;
+            continue;
         }
+        for (size_t i = 0; escape[i] != '\0'; i++) {
+            (void)putc_unlocked(escape[i], out);
+        }
+        at += len;
     }
     (void)putc_unlocked('"', out);
 }

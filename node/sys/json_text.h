@@ -6,6 +6,11 @@
 
 #include "proto/types.h"
 
+#define TF_JSON_ESCAPE_MAX sizeof("\\u0000")
+
+/* Writes the escape for the character at text.data[at], and returns the length of that character. Returns 0 if the byte
+ * needs no escape. Beyond what JSON requires, DEL and the characters of unsafe_text.h are escaped. */
+size_t tf_json_escape(tf_slice text, size_t at, char out[TF_JSON_ESCAPE_MAX]);
 /* A JSON string, in base64 if the text is not UTF-8. */
 void tf_put_json_text(FILE *out, tf_slice text);
 /* ,"name":"text", or ,"name_base64": where it is no UTF-8. */

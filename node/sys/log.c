@@ -7,10 +7,10 @@
 
 #include "handshake/node_id.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/json_text.h"
 #include "node/sys/log_copy.h"
 #include "node/sys/log_queue.h"
 #include "node/sys/moment.h"
-#include "node/sys/unsafe_text.h"
 
 #define RETRY (100 * TF_MS) /* of lines that wait for the descriptor */
 #define FINGERPRINT_LEN 8u
@@ -120,11 +120,11 @@ static void put_key(line *l, const char *key)
     put_str(l, "=");
 }
 
-/* The length of the UTF-8 sequence that text begins with, 0 when it is none (RFC 3629) or a control character. */
+/* The length of the UTF-8 sequence that text begins with, 0 when it is none (RFC 3629) or a C1 control. */
 static size_t utf8_len(tf_slice text)
 {
     uint8_t c = text.data[0];
-    if (c >= 0x20 && c < 0x7f) {
+    if (c < 0x80) {
         return 1;
     }
     size_t len = c >= 0xc2 && c <= 0xdf ? 2 : c >= 0xe0 && c <= 0xef ? 3 : c >= 0xf0 && c <= 0xf4 ? 4 : 0;
@@ -156,34 +156,20 @@ static bool needs_quotes(tf_slice text)
 /* Escaped as in JSON, which readers of logfmt understand; bytes that are no text become U+FFFD. */
 static size_t put_escaped(line *l, tf_slice rest)
 {
-    char escape[8];
-    uint8_t c = rest.data[0];
-    size_t len = utf8_len(rest);
-    if (c == '"' || c == '\\') {
-        escape[0] = '\\';
-        escape[1] = (char)c;
-        put(l, escape, 2);
+    char escape[TF_JSON_ESCAPE_MAX];
+    const size_t len = utf8_len(rest);
+    if (len == 0) {
+        put_str(l, "\xef\xbf\xbd");
         return 1;
     }
-    const tf_unsafe_char unsafe = tf_unsafe_char_at(rest, 0);
-    if (len > 0 && unsafe.len > 0) {
-        (void)snprintf(escape, sizeof(escape), "\\u%04x", (unsigned)(uint16_t)unsafe.code);
+    if (rest.data[0] == '\r') {
+        put_str(l, "\\r");
+    } else if (tf_json_escape(rest, 0, escape) > 0) {
         put_str(l, escape);
-        return len;
-    }
-    if (len > 0) {
-        put(l, (const char *)rest.data, len);
-        return len;
-    }
-    if (c == '\n' || c == '\t' || c == '\r') {
-        put_str(l, c == '\n' ? "\\n" : c == '\t' ? "\\t" : "\\r");
-    } else if (c < 0x80) {
-        (void)snprintf(escape, sizeof(escape), "\\u%04x", (unsigned)c);
-        put(l, escape, 6);
     } else {
-        put_str(l, "\xef\xbf\xbd");
+        put(l, (const char *)rest.data, len);
     }
-    return 1;
+    return len;
 }
 
 static void put_text(line *l, tf_slice text)

@@ -143,6 +143,22 @@ def test_table_for_people(world):
     assert lines[-1].startswith("# node ") and "records" in lines[-1], lines
 
 
+def test_table_shows_the_largest_integers_exactly(world):
+    largest = 2 ** 64 - 1
+    lines = [{"type": "ref", "ref": largest, "local": 0, "mentioned": 0, "count": 1}, {"type": "node", "held": largest}]
+    body = "".join(json.dumps(line, separators=(",", ":")) + "\n" for line in lines)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(world.path("admin.sock"))
+        listener.listen()
+        command = world.twofold("ref", "ls", "--admin", world.path("admin.sock"))
+        with listener.accept()[0] as connection:
+            connection.recv(65536)
+            connection.sendall(b"HTTP/1.1 200 OK\r\n\r\n" + body.encode())
+    _, row, summary = command.succeeds().decode().splitlines()
+    assert row.split() == [str(largest), "-", "-", "-", "0", "-", "no", "1"], row
+    assert summary == f"# node held {largest}", summary
+
+
 def test_own_references(world):
     relay = world.relay()
     serve(world, relay)

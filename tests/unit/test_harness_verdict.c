@@ -304,6 +304,20 @@ START_TEST(report_says_what_the_verdict_does)
 }
 END_TEST
 
+START_TEST(json_report_keeps_any_title_as_safe_text)
+{
+    static char text[65536];
+    tf_lab_verdict *v = begin("[scenario]\ntitle caf\xe9 \xc3\xa4 \xc2\x9b \\\n" FILE_TEXT);
+    tf_lab_report report = {.s = &s, .verdict = v, .mode = "sim", .results = tf_lab_verdict_end(v, TF_SECOND)};
+    FILE *out = fmemopen(text, sizeof(text), "w");
+    ck_assert_ptr_nonnull(out);
+    tf_lab_report_json(&report, out);
+    ck_assert_int_eq(fclose(out), 0);
+    ck_assert_ptr_nonnull(strstr(text, "{\"v\":1,\"title\":\"caf\xef\xbf\xbd \xc3\xa4 \\u009b \\\\\","));
+    tf_lab_verdict_free(v);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -319,6 +333,7 @@ int main(void)
         verdict_failed_allocations_leave_nothing,
         body_that_is_not_as_it_was_sent_is_seen,
         report_says_what_the_verdict_does,
+        json_report_keeps_any_title_as_safe_text,
         NULL,
     };
     return tf_test_run("tests/harness/verdict", tests);
