@@ -103,7 +103,7 @@ bool tf_scenario_take_number(tf_scenario_parser *p, const char *what, tf_scenari
         return false;
     }
     if (is_bare_fraction(word)) {
-        tf_scenario_error(p, "%s %.40s: a fraction without a unit; expected %s", what, word, kinds[which].example);
+        tf_scenario_error(p, "%s %.40s: a fraction needs a unit; expected %s", what, word, kinds[which].example);
         return false;
     }
     if (err != TF_OK || *out < range[0] || *out > range[1]) {

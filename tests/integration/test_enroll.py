@@ -153,7 +153,7 @@ import sys, twofold
 ticket = sys.argv[1]
 with twofold.connect(twofold.enroll(ticket, remote="home", name="car1", identity="one")) as relay:
     relay.publish("cars/car1/c", b"1")
-with twofold.connect(ticket + "?keepalive=5s", name="car2", identity="two") as relay:
+with twofold.connect(ticket + "?keepalive=5s", name="car2", identity="two", create_key=True) as relay:
     relay.publish("cars/car2/c", b"1")
 for call, text in (twofold.enroll, ticket), (twofold.connect, ticket), (twofold.connect, ticket[:-1]):
     try:

@@ -142,7 +142,7 @@ def test_every_report_has_the_notes_and_warnings(world):
 def test_impossible_scenarios_are_refused_with_a_remedy(world):
     world.write("member.conf", manual.example("member"))
     for text, words in (("relay b shares depot\nclient a exec true", "'exec' cannot be combined with 'shares'"),
-                        ("client a\n[route both]\nloss 0.5", ".scenario:7: loss 0.5: a fraction without a unit"),
+                        ("client a\n[route both]\nloss 0.5", ".scenario:7: loss 0.5: a fraction needs a unit"),
                         ("client a background", "'background' needs 'exec"),
                         ("client a config member.conf", "[mesh] list = team")):
         assert words in start(world, NODES + text, "--check").ends(lib.BAD_CONFIG)[1]
