@@ -844,7 +844,7 @@ def test_missing_or_older_library_says_what_to_install(world):
             text = client.ends(1)[1]
         else:
             text = " ".join(client.reply(client.start("connect", "local")))
-        assert "no_library" in text and "install libtwofold 0.7 or later" in text, text
+        assert "no_library" in text and "install libtwofold 0.8 or later" in text, text
 
 
 # Installing, and the examples

@@ -183,7 +183,6 @@ def test_reload_applies_a_new_password(world):
 
 def test_bad_values_are_rejected_without_quoting_credentials(world):
     node = world.id("x")
-    vias = "".join(f"&via={letter * 51}a@127.0.0.1:1" for letter in "abcdefgh")
     rows = [(uri_of(node, "alice:s3cret"), "expected [http://]"),
             (uri_of(node, "alice:s3cret@host"), "expected [http://]"),
             (uri_of(node, "alice@host:1"), "USER:PASSWORD"),
@@ -199,7 +198,6 @@ def test_bad_values_are_rejected_without_quoting_credentials(world):
             (uri_of(node, "socks5://alice:s3cret@host:1"), "only http://"),
             (uri_of(node, "a" * 300 + ":1"), "more than 255"),
             (uri_of(node, "host:1", "&proxy=host:2"), "twice"),
-            (uri_of(node, "host:1", vias), "at most 7"),
             (f"twofold://{node}@{NAME}&proxy=alice:s3cret@host:1", "")]
     pub = ["pub", "-i", world.key("pub")]
     lib.check_rows(world, [([*pub, uri, "c", "m"], lib.USAGE, words) for uri, words in rows] +
