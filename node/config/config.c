@@ -233,7 +233,7 @@ static tf_err read_file(char **out, FILE *file, const char *path, tf_config_erro
         return err;
     }
     text[len] = '\0';
-    tf_config_mend_spaces(text);
+    tf_config_replace_spaces(text);
     *out = text;
     return TF_OK;
 }

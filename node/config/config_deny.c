@@ -47,11 +47,11 @@ static tf_slice read_bare(config_parser *p, tf_slice value)
         }
     }
     if (tf_user_name_unprefixed(value).len < value.len) {
-        tf_config_warn(p, p->pair_line,
+        tf_config_warn(p, p->line,
                        "deny_name: all of %s is one name; remove the prefix, or use quotes if it is part of the name",
                        tf_quote(value).text);
     } else if (is_doubtful || memchr(value.data, ',', value.len) != NULL) {
-        tf_config_warn(p, p->pair_line, "deny_name: all of %s is one name; put it in quotes if that is intended",
+        tf_config_warn(p, p->line, "deny_name: all of %s is one name; put it in quotes if that is intended",
                        tf_quote(value).text);
     }
     return value;
@@ -62,12 +62,18 @@ tf_err tf_config_add_denied_name(config_parser *p, tf_config_list *names, tf_sli
     uint8_t room[TF_ANY_USER_NAME_MAX];
     tf_writer w;
     tf_wr_init(&w, room, sizeof(room));
-    if (value.len == 0 || (value.data[0] != '"' && value.data[0] != '\'')) {
+    const bool is_quoted = value.len > 0 && (value.data[0] == '"' || value.data[0] == '\'');
+    if (!is_quoted) {
         tf_wr_bytes(&w, read_bare(p, value));
     } else if (read_quoted(&w, value, why) != TF_OK) {
         return TF_ERR_USAGE;
     }
     tf_slice name = tf_slice_of(room, tf_wr_len(&w));
+    const unsigned space = tf_unicode_space_find(name);
+    if (space != 0 && !is_quoted) {
+        return tf_why(why, CONFIG_UNQUOTED_SPACE, tf_unicode_space_name(space), space);
+    }
+    tf_config_check_quoted_spaces(p, name);
     if (!tf_wr_ok(&w) || name.len == 0 || !tf_mqtt_string_is_valid(name)) {
         return tf_why(why, "expected a name of 1 to %u bytes of UTF-8, without control characters",
                       TF_ANY_USER_NAME_MAX);
@@ -81,7 +87,7 @@ void tf_config_check_deny(config_parser *p, tf_slice value, bool was_quoted)
         uint8_t next = value.data[at + 1];
         bool is_between_words = strchr(" \t,", value.data[at - 1]) == NULL && strchr(" \t,", next) == NULL;
         if (is_between_words && (value.data[at] == '\\' || (value.data[at] == ' ' && (was_quoted || isdigit(next))))) {
-            tf_config_warn(p, p->pair_line,
+            tf_config_warn(p, p->line,
                            "deny: %s is split into several names; use deny_name for one name, or separate names with "
                            "commas",
                            tf_quote(value).text);

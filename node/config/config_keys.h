@@ -81,6 +81,7 @@ typedef struct config_key {
 } config_key;
 
 const config_key *tf_config_keys(size_t *count);
+const char *tf_config_section_name(config_section section);
 
 typedef struct tf_config_flags {
     tf_config *values;
@@ -95,5 +96,8 @@ void tf_config_override(tf_config *config, const tf_config_flags *flags);
 /* flags->values if the flag for the field at this offset was given, otherwise `config`. */
 const tf_config *tf_config_choose(const tf_config *config, const tf_config_flags *flags, size_t offset);
 #define TF_CONFIG_CHOOSE(config, flags, field) tf_config_choose(config, flags, offsetof(tf_config, field))
+
+/* The entry of `names` for which `name` is most likely a typo, or NULL. The command line uses it too. */
+const char *tf_config_nearest(const char *name, const char *const *names, size_t count);
 
 #endif

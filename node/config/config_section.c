@@ -215,6 +215,7 @@ void tf_config_begin_section(config_parser *p)
     if (is_named(p->head, "topic")) {
         p->section = CONFIG_TOPIC;
         p->in_section = begin_named(p, &p->topic_lines, p->config->mqtt.topic_count, tf_config_add_topic);
+        tf_config_check_quoted_spaces(p, quoted(p->head, "topic"));
         return;
     }
     for (int i = 0; i < CONFIG_SECTIONS; i++) {

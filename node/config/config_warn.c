@@ -30,9 +30,6 @@ static const char *stray_characters(const char *path)
     if (strpbrk(path, "#;") != NULL || strstr(path, " //") != NULL || strstr(path, "\t//") != NULL) {
         return "the comment is part of the name; move it to its own line, or put the path in double quotes";
     }
-    if (strstr(path, "\u200b") != NULL) {
-        return "it contains a zero-width space";
-    }
     if (path[0] == '=' || strchr(path, '\\') != NULL || path[strlen(path) - 1] == ',') {
         return "a leading =, a backslash or a trailing comma is part of the name";
     }
@@ -49,9 +46,9 @@ void tf_config_check_path(config_parser *p, const char *path, bool quoted)
         cause = "~ and variables are not expanded; write the full path";
     }
     if (cause != NULL && quoted) {
-        tf_config_complain(p, p->pair_line, "%s: %s: %s", p->name, shown.text, cause);
+        tf_config_complain(p, p->line, "%s: %s: %s", p->key->name, shown.text, cause);
     } else if (cause != NULL) {
-        tf_config_warn(p, p->pair_line, "%s: the path %s is used literally: %s", p->name, shown.text, cause);
+        tf_config_warn(p, p->line, "%s: the path %s is used literally: %s", p->key->name, shown.text, cause);
     }
 }
 

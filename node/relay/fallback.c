@@ -133,7 +133,7 @@ tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config,
 tf_err tf_fallback_check_addresses(tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX])
 {
     tf_config *copy = NULL;
-    tf_relay_load load = {.flags = &f->flags, .path = f->copy_path.text};
+    tf_relay_load load = {.flags = &f->flags, .path = f->copy_path.text, .is_saved = true};
     const bool has_copy = f->may_run_copy && tf_relay_load_config(&copy, &load) == TF_OK;
     const tf_err err = has_copy ? tf_addresses_check_replaced(config, copy, &f->flags.settings, why) : TF_OK;
     f->awaits_address = err != TF_OK;

@@ -217,7 +217,7 @@ static tf_err parse(tf_lifeline *lifeline, const tf_relay_flags *flags)
     tf_config_errors *errors = malloc(sizeof(*errors));
     tf_err err = TF_ERR_NOMEM;
     if (errors != NULL) {
-        err = tf_config_parse_enrolling(&lifeline->config, "", lifeline->text, tf_relay_flag_ticket(flags), errors);
+        err = tf_config_parse_saved(&lifeline->config, "", lifeline->text, tf_relay_flag_ticket(flags), errors);
     }
     if (err == TF_OK) {
         lifeline->config->stops_on_rename = strstr(lifeline->text, STOPS_ON_RENAME) != NULL;

@@ -75,11 +75,13 @@ static tf_err parse(tf_config **out, tf_relay_load *load, tf_config_errors *erro
     if (load->path == NULL) {
         return tf_config_parse_enrolling(out, "the command line", "", ticket, errors);
     }
-    if (load->given != NULL) {
-        return tf_config_parse_enrolling(out, load->path, load->given, ticket, errors);
+    const tf_err err = load->given == NULL ? tf_config_read_text(&load->text, load->path, errors) : TF_OK;
+    if (err != TF_OK) {
+        return err;
     }
-    tf_err err = tf_config_read_text(&load->text, load->path, errors);
-    return err != TF_OK ? err : tf_config_parse_enrolling(out, load->path, load->text, ticket, errors);
+    const char *text = load->given != NULL ? load->given : load->text;
+    return load->is_saved ? tf_config_parse_saved(out, load->path, text, ticket, errors)
+                          : tf_config_parse_enrolling(out, load->path, text, ticket, errors);
 }
 
 static tf_err read_config(tf_config **out, tf_relay_load *load)

@@ -12,6 +12,7 @@ typedef struct tf_relay_load {
     const tf_relay_flags *flags;
     const char *path;         /* NULL: there is no file */
     const char *given;        /* NULL, or the text to use instead of reading the file */
+    bool is_saved;            /* the file is one that the fallback has saved */
     const tf_config *current; /* NULL: the relay is starting */
     tf_log *log;
     json_t *messages; /* also receives them; may be NULL */

@@ -101,3 +101,50 @@ tf_err tf_config_unwrap(tf_slice *value, char why[TF_WHY_MAX])
                ? TF_OK
                : tf_why(why, "unexpected %s after the closing quote", tf_quote(rest).text);
 }
+
+tf_unicode_space tf_unicode_space_at(tf_slice text, size_t at)
+{
+    static const unsigned others[] = {0x1680, 0x180e, 0x2028, 0x2029, 0x202f, 0x205f, 0x2060, 0x3000, 0xfeff};
+    static const tf_unicode_space none = {0, 0};
+    if (text.len - at < 2) {
+        return none;
+    }
+    const uint8_t *c = text.data + at;
+    if (c[0] == 0xc2 && c[1] == TF_NO_BREAK_SPACE) {
+        return (tf_unicode_space){2, TF_NO_BREAK_SPACE};
+    }
+    if (text.len - at < 3 || (c[0] & 0xf0) != 0xe0 || (c[1] & 0xc0) != 0x80 || (c[2] & 0xc0) != 0x80) {
+        return none;
+    }
+    const unsigned code = (c[0] & 0x0fu) << 12 | (c[1] & 0x3fu) << 6 | (c[2] & 0x3fu);
+    bool is_space = code >= 0x2000 && code <= 0x200b;
+    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
+        is_space = is_space || code == others[i];
+    }
+    return is_space ? (tf_unicode_space){3, code} : none;
+}
+
+unsigned tf_unicode_space_find(tf_slice text)
+{
+    unsigned code = 0;
+    for (size_t at = 0; code == 0 && at < text.len; at++) {
+        code = tf_unicode_space_at(text, at).code;
+    }
+    return code;
+}
+
+unsigned tf_unicode_space_at_edge(tf_slice text)
+{
+    for (size_t at = 0; at < text.len; at++) {
+        const tf_unicode_space space = tf_unicode_space_at(text, at);
+        if (space.len > 0 && (at == 0 || at + space.len == text.len)) {
+            return space.code;
+        }
+    }
+    return 0;
+}
+
+const char *tf_unicode_space_name(unsigned code)
+{
+    return code == TF_NO_BREAK_SPACE ? "a no-break space" : "a Unicode space";
+}

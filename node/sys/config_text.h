@@ -21,9 +21,27 @@ tf_slice tf_config_trim(tf_slice text);
 bool tf_config_is_word(tf_slice text, const char *word);
 /* The text before the first = or :, or all of it. */
 tf_slice tf_config_before_separator(tf_slice line);
-/* Removes a comment that starts with a blank and a semicolon, as inih does. */
+/* Removes a comment that starts with a blank and a semicolon. */
 tf_slice tf_config_without_comment(tf_slice line);
 /* Removes the quotes around a value and a # comment after it. TF_ERR_USAGE. */
 TF_MUST_CHECK tf_err tf_config_unwrap(tf_slice *value, char why[TF_WHY_MAX]);
+
+#define TF_NO_BREAK_SPACE 0xa0u
+#define TF_IDEOGRAPHIC_SPACE 0x3000u
+
+/* A space beyond ASCII, or one without width. They come with text that is pasted from a web page or a document. */
+typedef struct tf_unicode_space {
+    size_t len; /* of its UTF-8; 0: there is none */
+    unsigned code;
+} tf_unicode_space;
+
+/* The one that starts at text.data[at]. `at` may be text.len. */
+tf_unicode_space tf_unicode_space_at(tf_slice text, size_t at);
+/* The code point of the first one in the text, or 0. */
+unsigned tf_unicode_space_find(tf_slice text);
+/* The code point of one at the start or the end of the text, or 0. */
+unsigned tf_unicode_space_at_edge(tf_slice text);
+/* A name for messages, such as "a no-break space". */
+const char *tf_unicode_space_name(unsigned code);
 
 #endif

@@ -22,6 +22,16 @@ static void put(FILE *out, const char *key, const char *value)
     }
 }
 
+/* Only a quoted path can have a no-break space. */
+static void put_path(FILE *out, const char *key, const char *path)
+{
+    if (strstr(path, "\u00a0") != NULL) {
+        (void)fprintf(out, "%s=\"%s\"\n", key, path);
+    } else {
+        put(out, key, path);
+    }
+}
+
 static void put_number(FILE *out, const char *key, uint64_t value, uint64_t unit, const char *unit_name)
 {
     TF_ASSERT(value % unit == 0);
@@ -82,8 +92,8 @@ static void put_config(FILE *out, const tf_config *config)
     static const char *const levels[] = {"error", "warn", "info", "debug"};
     char text[TF_ENDPOINT_TEXT_MAX];
     (void)fprintf(out, "[node]\naccept=%s\n", config->accept == TF_ACCEPT_ANY ? "any" : "pinned");
-    put(out, "data", config->data);
-    put(out, "key", config->key);
+    put_path(out, "data", config->data);
+    put_path(out, "key", config->key);
     (void)fprintf(out, "[listen]\n");
     for (size_t i = 0; i < config->listen_count; i++) {
         put(out, "address", tf_endpoint_format(&config->listen[i], text));

@@ -5,3 +5,5 @@ tf_program(tf-forwarder SOURCES command.c forwarder.c forwarder_control.c LINK t
 tf_program(tf-path SOURCES command.c path.c path_command.c LINK tf_impair)
 # The blocking client of the shared library, one call per input line.
 tf_program(tf-blocking SOURCES blocking.c LINK twofold::twofold)
+# Prints the settings of a configuration file.
+tf_program(tf-settings SOURCES settings.c LINK tf_app)

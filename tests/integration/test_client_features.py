@@ -277,7 +277,7 @@ def test_input_that_is_probably_misread_is_reported(world):
                         env={"TWOFOLD_URI": relay.uri}).ends(lib.OK)[1]
     assert "stdin was not read: 'dpot' is not a remote" in err
     config = world.write("mqtt.conf", f"[mqtt]\naddress = 127.0.0.1:0\nacl_file = {world.path('acl')}\n")
-    for rest, warns in ("\u00a0", True), (" ; note", True), (" room", False):
+    for rest, warns in ("\u00a0room", True), ("\u2009room", True), (" ; note", True), (" room", False):
         world.write("acl", f"topic car/#\ntopic deny car/secret{rest}\n")
         program = world.twofold("check", "-c", config)
         program.wait()

@@ -2,15 +2,42 @@
 import base64
 import json
 import os
+import pathlib
+import re
 import shutil
 import signal
 import socket
 import subprocess
 
 import lib
+import releases
 from lib import BAD_CONFIG, OK, REFUSED, USAGE
 
 MEMORY = "\n[store]\nkind = memory\n"
+NO_BREAK = "\u00a0"
+TICKET = ("tfticketaglazlz7smwap4o3askswz64b47wwpqqpicggylsg4as4u4l4n6k643zx7pv65"
+          "6maqhhcts5pudmc5ixsvc55zgg44xlndq47qetcmrxfyyc4mbogfcles5h")
+EXAMPLES = "depot vehicle mqtt-depot mqtt-vehicle group-relay member robot keeper".split()
+VARIANTS = {
+    "as printed": lambda text: text,
+    "CRLF": lambda text: text.replace("\n", "\r\n"),
+    "CR": lambda text: text.replace("\n", "\r"),
+    "byte order mark": lambda text: "\ufeff" + text,
+    "byte order mark before a section": lambda text: "\ufeff" + text[text.index("\n[") + 1:].replace("\n", "\r\n"),
+    "no last line end": str.rstrip,
+    "empty lines": lambda text: text.replace("\n", "\n \n"),
+    "indented": lambda text: re.sub("(?m)^", "    ", text),
+    "trailing blanks": lambda text: text.replace("\n", " \t\n"),
+    "tabs": lambda text: text.replace(" = ", "\t=\t"),
+    "no spaces around =": lambda text: text.replace(" = ", "="),
+    "colons": lambda text: text.replace(" = ", ": "),
+    "upper case": lambda text: re.sub(r"(?m)^\[?\w+", lambda word: word[0].upper(), text),
+    "trailing comments": lambda text: text.replace("\n", " ; note\n"),
+    "pasted": lambda text: text.replace(" ", NO_BREAK),
+    "pasted with margins": lambda text: re.sub("(?m)^", 2 * NO_BREAK, text).replace("\n", NO_BREAK + "\r\n"),
+}
+BROKER = '[bridge "b"]\nbroker = mqtts://h\npush = a\n'
+PEERS = f'[peer "a"]\nticket = {TICKET}\n[channel "c"]\n'
 
 
 def start(world, text):
@@ -45,7 +72,8 @@ def test_o11_unreachable_sections_cause_a_warning_at_start_and_reload(world):
 
 def test_o11_suspect_paths_keep_their_meaning_and_cause_a_warning(world):
     for path, cause in [("state # disk 2", "comment"), ("a;b", "comment"), ("~/x", "not expanded"),
-                        ("$HOME/x", "not expanded"), ("'x'", "quotes"), ("\u00a0x", "no-break space")]:
+                        ("$HOME/x", "not expanded"), ("'x'", "quotes"), ("\u2009x", "U+2009"),
+                        ("x\u200b", "U+200B")]:
         err = stop(start(world, f"[node]\ndata = {path}"))
         assert "f.conf:2: warning" in err and cause in err, err
         assert os.path.exists(world.path(path + "/key"))
@@ -64,6 +92,83 @@ def test_line_ends_do_not_change_a_configuration(world):
         world.twofold("check", "-c", world.write("f.conf", end.join(lines))).succeeds()
         world.write("f.conf", end.join(lines).replace("level", "levle"))
         assert "f.conf:3: " in world.twofold("check", "-c", "f.conf").ends(BAD_CONFIG)[1]
+
+
+def read_settings(world, text):
+    """The program that prints the settings of a file."""
+    path = world.write(f"{len(world.programs)}.conf", text)
+    return releases.run(world, os.environ["TF_BUILD"] + "/tests/harness/tf-settings", path)
+
+
+def test_examples_of_release_0_8_keep_their_settings(world):
+    """example_settings.txt has the lines that pass is_set, from a tf-settings that was linked with 0.8."""
+    releases.unpack(world, releases.ARCHIVES["0_8"], "deploy/examples")
+    recorded = pathlib.Path(__file__).with_name("example_settings.txt").read_text("utf-8")
+    expected = {name: lines for name, *lines in map(str.splitlines, recorded.split("\n\n"))}
+    defaults = read_settings(world, "").succeeds().decode().splitlines()
+
+    def is_set(line):
+        return line not in defaults and not re.fullmatch(r"\[\w+ .*\] \w+ =( 0| <>| <> 0 0| )?", line)
+
+    for name in EXAMPLES:
+        text = pathlib.Path(world.path(f"examples/{name}.conf")).read_text("utf-8").replace("TICKET", TICKET)
+        for variant, change in VARIANTS.items():
+            settings = read_settings(world, change(text)).succeeds().decode().splitlines()
+            assert list(filter(is_set, settings)) == expected[name], (name, variant)
+
+
+def test_no_break_space_counts_as_a_space(world):
+    """Each ~ is a no-break space."""
+    for text in ["~\n~#~note\n~;~note\n~[~log~]~#~note\n~level~=~debug~;~note\nformat =~json~",
+                 '[channel~"c"~]\nmax_age = 7~days~# note\nmax_count =~"7"~\ndedup_age = "7~days"',
+                 PEERS + "read =~a,~user:b~group:c~\n~user:d\nwrite = a~\\~\nuser:e~#~user:f",
+                 PEERS + '[bridge~"b"]\npeer = a~\npush = x~y\n[store]\nkeep_for =~r~s',
+                 '[gateway]\ndeny =~a~b,~c~\ndeny = "d,~e"\ndeny_name = "f"~# note\ndeny_name = g # a~note',
+                 "[gateway]\ndeny_name~=~Pump~17~\n~deny_name =~'h'",
+                 '[node]\ndata = "a"~; note\nkey~=~b~c\nprevious_key = d ; a~note',
+                 '[bridge "b"]\npush~=~a/#~b\npull = c # a~note\n~broker~=~mqtt://h']:
+        pasted, typed = (read_settings(world, text.replace("~", space)).succeeds() for space in (NO_BREAK, " "))
+        assert pasted == typed, text
+
+
+def test_no_break_space_in_unquoted_free_text_is_refused(world):
+    settings = [("[node]\n", "data"), ("[gateway]\n", "deny_name"), ("[gateway]\n", "token_key"),
+                ("[gateway]\n", "realm"), ("[store]\n", "url"), ('[peer "a"]\n', "ticket_file"),
+                ('[mqtt "m"]\n', "acl_file"), (BROKER, "pull"), (BROKER, "username")]
+    values = "~a", "a~", "a~b", '~"a"', "a~; note", "a~# note"
+    rows = [(head, key, value) for head, key in settings for value in values]
+    rows += [("[node]\n", "data", "'a~b'"), ("[gateway]\n", "deny_name", "a #~note"), (BROKER, "pull", '"b"~c'),
+             ('[bridge "b"]\n', "push", "a~b\n~broker~=~mqtt://h")]
+    for head, key, value in rows:
+        err = read_settings(world, f"{head}{key} = {value}".replace("~", NO_BREAK)).ends(1)[1]
+        line = head.count("\n") + 1
+        assert f":{line}: {key}: the value contains a no-break space (U+00A0); retype the line" in err, (value, err)
+
+
+def test_no_break_space_in_quotes_is_part_of_the_value(world):
+    for text, warns in [('[node]\ndata = "a~b"', False), (BROKER + "pull = x 'a~b'", False),
+                        (BROKER + 'username = "a~b"~', False), ("[gateway]\ndeny_name = 'a~b'~", True),
+                        ('[topic~"a~b"]\nchannel = c', True)]:
+        out, err = read_settings(world, text.replace("~", NO_BREAK)).ends(OK)
+        assert f"a{NO_BREAK}b" in out.decode() and ("U+00A0" in err) == warns, (text, err)
+
+
+def test_saved_files_keep_a_path_with_a_no_break_space(world):
+    """Release 0.8 accepted it without quotes, and saved it so."""
+    def boot(text):
+        relay = world.twofold("relay", "-c", world.write("f.conf", text), "--data", "relay", "--listen", "127.0.0.1:0",
+                              "--print-uri", env={"TWOFOLD_FALLBACK": "yes"})
+        return relay.out.wait_match(r"twofold://(\w+)[@?\n]")[1], stop(relay)
+
+    depot = world.relay("--accept", "any", data="depot")
+    key = world.path(f"my{NO_BREAK}key")
+    quoted = f'[node]\nkey = "{key}"\n[peer "depot"]\nkey = {depot.node}\nuri = {depot.uri}\njoin = yes' + MEMORY
+    unquoted = quoted.replace(f'"{key}"', key)
+    node, _ = boot(quoted)
+    for denial, used in ("", "fallback.conf"), (f"[gateway]\ndeny_name ={NO_BREAK}mallory\n", "lifeline.conf"):
+        world.write("relay/fallback.conf", unquoted + denial)
+        same_node, log = boot(unquoted + denial)
+        assert same_node == node and re.search(f"event=fallback .*using={used}", log), log
 
 
 def test_ids_from_an_edited_file_are_those_of_a_clean_one(world):

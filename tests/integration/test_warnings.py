@@ -296,28 +296,6 @@ def test_key_may_be_repeated_with_an_equal_value(world):
     check_one_finding(world, f"{peer}\n{uri}?keepalive=1s&keepalive=1s\n", "keepalive= is given twice", BAD_CONFIG)
 
 
-def test_no_break_space_is_a_space_where_the_line_would_be_invalid(world):
-    for name, text in examples(world).items():
-        indented = re.sub("(?m)^", 2 * NO_BREAK, text)
-        for variant in text.replace(" ", NO_BREAK), indented, indented.replace("\n", NO_BREAK + "\r\n"):
-            assert findings(world, variant) == [], name
-    vehicle = manual.example("vehicle").replace("TICKET", invite(Node(world, "other", DISK))[0]) + "[node]\nname = a\n"
-    assert findings(world, vehicle.replace("peer = depot", "peer = depot" + NO_BREAK)) == []
-    check_one_finding(world, f"[log]\nlevel{NO_BREAK}= info\nlevle{NO_BREAK}= info\n", ":3: unknown key", BAD_CONFIG)
-
-
-def test_no_break_space_keeps_its_meaning_in_a_valid_line(world):
-    text = f'[node]\ndata = a{NO_BREAK}b\n{DISK}[channel{NO_BREAK}"c"]\nmax_count ={NO_BREAK}7\n'
-    relay = world.twofold("relay", "-c", world.write("f.conf", text), "--listen", "127.0.0.1:0", "--accept", "any",
-                          "--print-uri")
-    relay.out.wait_lines(1)
-    uri = relay.out.text().strip()
-    world.pub(uri, "c", "x").succeeds()
-    assert json.loads(world.twofold("channel", "info", uri, "c", "--json").ends(OK)[0])["max_count"] == 7
-    assert Admin(world, f"a{NO_BREAK}b").status()["ready"]
-    assert re.findall(r"f.conf:(\d+): warning: .*no-break", final_log(relay)) == ["2"]
-
-
 def test_examples_and_their_recipes_pass_check_in_silence(world):
     files = examples(world)
     for name, text in files.items():

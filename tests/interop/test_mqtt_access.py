@@ -212,6 +212,21 @@ def test_client_certificate_names_the_user(world):
     assert relay.stored() == ["mine"]
 
 
+def test_pasted_space_does_not_admit_a_denied_user(world):
+    """Either the user is refused, or the file is."""
+    config = PASSWORDS.format(passwords(world, "alice", "mallory")) + "[gateway]\n"
+    for line in "deny_name~=~mallory~", "~deny_name = mallory", 'deny_name = "mallory"~', "deny =~bob~mallory~":
+        relay = clients.Relay(world, config + line.replace("~", "\u00a0"))
+        login(relay, "mallory", reason=REFUSED)
+        login(relay, "alice").publish("t")
+        relay.stop()
+    for space in "\u00a0\u2009\u200b\u202f\u3000\ufeff":
+        for value in "~mallory", " mallory~", '~"mallory"', " mallory~# gone":
+            path = world.write("pasted.conf", f"{config}deny_name ={value}\n".replace("~", space))
+            err = world.twofold("relay", "-c", path, "--listen", "127.0.0.1:0").ends(lib.BAD_CONFIG)[1]
+            assert "pasted.conf:4: deny_name: " in err and f"(U+{ord(space):04X}); retype the line" in err, err
+
+
 def test_bad_files_are_reported_with_their_line(world):
     world.cap_memory()
     good = passwords(world, "alice").read_text()
@@ -224,7 +239,14 @@ def test_bad_files_are_reported_with_their_line(world):
             ("password_file", good.encode("utf-16"), "UTF-16"),
             ("acl_file", "user a\r\ntopic front door\r\n", ':2: "front": expected read, write'),
             ("acl_file", "topic read a/# # all\n", "a comment needs its own line"),
-            ("acl_file", "bob:hunter2\n", ":1: expected a line that starts with user")]
+            ("acl_file", "bob:hunter2\n", ":1: expected a line that starts with user"),
+            ("password_file", good.replace(":", "\u00a0:"), ":1: the user name begins or ends with a no-break space"),
+            ("password_file", "\u00a0#" + good, ":1: the user name begins or ends with a no-break space"),
+            ("acl_file", "user mallory\u00a0\ntopic deny #\n", ":1: a no-break space (U+00A0)"),
+            ("acl_file", "user \u200bmallory\ntopic deny #\n", ":1: a Unicode space (U+200B)"),
+            ("acl_file", "topic #\ntopic deny\u00a0secret/#\n", ":2: a no-break space (U+00A0)"),
+            ("acl_file", "topic #\ntopic deny \u202fsecret/#\n", ":2: a Unicode space (U+202F)"),
+            ("acl_file", "pattern #\npattern deny secret\u00a0\n", ":2: a no-break space (U+00A0)")]
     for number, (key, text, expected) in enumerate(rows):
         config = world.write("bad.conf", f"[mqtt]\naddress = 127.0.0.1:0\n{key} = {world.write('file', text)}\n")
         commands = [["check"], ["relay", "--listen", "127.0.0.1:0", "--data", world.path("data")]]

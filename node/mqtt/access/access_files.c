@@ -141,7 +141,7 @@ bool tf_mqtt_files_admit_nobody(const tf_mqtt_files *files, const tf_config *con
 bool tf_mqtt_files_have_doubtful_rule(const tf_mqtt_files *files, char why[TF_WHY_MAX])
 {
     const unsigned line = tf_mqtt_acl_doubtful_line(files->acl);
-    (void)tf_why(why, "line %u: a no-break space or a trailing comment is part of the topic or name", line);
+    (void)tf_why(why, "line %u: a Unicode space or a trailing comment is part of the topic or name", line);
     return line != 0;
 }
 

@@ -1,11 +1,11 @@
 #include "node/mqtt/access/acl.h"
 
 #include <stdlib.h>
-#include <strings.h>
 
 #include "node/mqtt/access/access.h"
 #include "node/mqtt/access/lines.h"
 #include "node/mqtt/codec/topic.h"
+#include "node/sys/config_text.h"
 
 #define DENY 0u /* in place of rights */
 #define EXPANDED_MAX ((size_t)2 * TF_MQTT_SHOWN_TOPIC_MAX)
@@ -26,11 +26,6 @@ struct tf_mqtt_acl {
 
 /* -- the file ------------------------------------------------------------------------------------------------------ */
 
-static bool is_word(tf_slice text, const char *word)
-{
-    return text.len == strlen(word) && strncasecmp((const char *)text.data, word, text.len) == 0;
-}
-
 static bool parse_rights(unsigned *out, tf_slice word)
 {
     static const char *const words[] = {[DENY] = "deny",
@@ -38,7 +33,7 @@ static bool parse_rights(unsigned *out, tf_slice word)
                                         [TF_RIGHT_WRITE] = "write",
                                         [TF_RIGHT_READ | TF_RIGHT_WRITE] = "readwrite"};
     for (unsigned i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
-        if (is_word(word, words[i])) {
+        if (tf_config_is_word(word, words[i])) {
             *out = i;
             return true;
         }
@@ -68,33 +63,48 @@ static tf_err parse_rule(rule *out, tf_slice text, char why[TF_WHY_MAX])
 /* Such a line is valid, but hardly what its author meant. */
 static bool is_doubtful(tf_slice line)
 {
-    static const char *const marks[] = {"\u00a0", " ;", "\t;", " //", "\t//"};
+    static const char *const marks[] = {" ;", "\t;", " //", "\t//"};
     for (size_t i = 0; i < sizeof(marks) / sizeof(marks[0]); i++) {
         if (memmem(line.data, line.len, marks[i], strlen(marks[i])) != NULL) {
             return true;
         }
     }
-    return false;
+    return tf_unicode_space_find(line) != 0;
+}
+
+/* True if a Unicode space keeps a line from denying: it follows "deny", or it begins or ends the filter. */
+static bool is_disabled_denial(const rule *r)
+{
+    const size_t len = strlen("deny");
+    if (r->rights == DENY) {
+        return tf_unicode_space_at_edge(r->filter) != 0;
+    }
+    return r->filter.len > len && tf_config_is_word(tf_slice_of(r->filter.data, len), "deny") &&
+           tf_unicode_space_at(r->filter, len).len > 0;
 }
 
 static tf_err parse_line(tf_mqtt_acl *acl, tf_slice *user, tf_slice line, char why[TF_WHY_MAX])
 {
     tf_slice keyword = tf_mqtt_lines_cut(&line, " \t");
-    bool is_pattern = is_word(keyword, "pattern");
-    if (is_pattern || is_word(keyword, "topic")) {
+    bool is_pattern = tf_config_is_word(keyword, "pattern");
+    if (is_pattern || tf_config_is_word(keyword, "topic")) {
         rule parsed = {.user = is_pattern ? tf_slice_of(NULL, 0) : *user, .is_pattern = is_pattern};
         tf_err err = parse_rule(&parsed, line, why);
+        if (err == TF_OK && is_disabled_denial(&parsed)) {
+            return tf_why(why, "the line denies nothing");
+        }
         if (err == TF_OK) {
             acl->rules[acl->count++] = parsed;
             acl->patterns += !is_pattern;
         }
         return err;
     }
-    if (!is_word(keyword, "user")) { /* not quoted: this may be a password file */
+    if (!tf_config_is_word(keyword, "user")) { /* not quoted: this may be a password file */
         return tf_why(why, "expected a line that starts with user, topic or pattern");
     }
     *user = line;
-    return line.len > 0 && tf_mqtt_string_is_valid(line) ? TF_OK : tf_why(why, "expected a name in UTF-8 after user");
+    const bool is_name = line.len > 0 && tf_mqtt_string_is_valid(line) && tf_unicode_space_at_edge(line) == 0;
+    return is_name ? TF_OK : tf_why(why, "expected a name in UTF-8 after user");
 }
 
 static int compare_rules(const void *left, const void *right)
@@ -119,8 +129,10 @@ tf_err tf_mqtt_acl_parse(tf_mqtt_acl **out, tf_slice text, char why[TF_WHY_MAX])
     for (tf_slice line; tf_mqtt_lines_next(&lines, &line);) {
         if (parse_line(acl, &user, line, problem) != TF_OK) {
             free(acl);
-            bool has_no_break = memmem(line.data, line.len, "\u00a0", 2) != NULL;
-            return tf_why(why, "%u: %s", lines.number, has_no_break ? "a no-break space is not a space" : problem);
+            const unsigned space = tf_unicode_space_find(line);
+            return space == 0 ? tf_why(why, "%u: %s", lines.number, problem)
+                              : tf_why(why, "%u: %s (U+%04X) does not count as a space here; retype the line: %s",
+                                       lines.number, tf_unicode_space_name(space), space, problem);
         }
         if (acl->doubtful_line == 0 && is_doubtful(line)) {
             acl->doubtful_line = lines.number;

@@ -8,9 +8,9 @@ typedef struct tf_mqtt_acl tf_mqtt_acl;
 
 /* The text must outlive the result. TF_ERR_USAGE: `why` starts with the number of the line and a colon. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_acl_parse(tf_mqtt_acl **out, tf_slice text, char why[TF_WHY_MAX]);
-/* NULL is fine. */
-/* The first line whose topic or name has a no-break space, or something like a comment; 0: none. Takes NULL. */
+/* The first line whose topic or name has a Unicode space, or something like a comment; 0: none. Takes NULL. */
 unsigned tf_mqtt_acl_doubtful_line(const tf_mqtt_acl *acl);
+/* NULL is fine. */
 void tf_mqtt_acl_free(tf_mqtt_acl *acl);
 
 /* The lines that apply to one client. It borrows the file and both names. */

@@ -10,6 +10,7 @@
 #include "node/mqtt/access/access.h"
 #include "node/mqtt/access/lines.h"
 #include "node/mqtt/codec/topic.h"
+#include "node/sys/config_text.h"
 #include "node/sys/quantity.h"
 
 #define BASE64_MAX 88u /* characters of 64 bytes */
@@ -79,6 +80,11 @@ static tf_err parse_entry(entry *out, tf_slice line, char why[TF_WHY_MAX])
     }
     if (out->user.len > TF_MQTT_USER_MAX || !tf_mqtt_string_is_valid(out->user)) {
         return tf_why(why, "expected a user name of at most %u bytes of UTF-8", TF_MQTT_USER_MAX);
+    }
+    const unsigned space = tf_unicode_space_at_edge(out->user);
+    if (space != 0) { /* no denial would match this name, and the line may be meant as a comment */
+        return tf_why(why, "the user name begins or ends with %s (U+%04X); remove it", tf_unicode_space_name(space),
+                      space);
     }
     return parse_hash(&out->hash, line, why);
 }
