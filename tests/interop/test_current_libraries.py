@@ -1,4 +1,4 @@
-"""Runs the resolver, TLS, compression and PostgreSQL tests with conda-forge's libraries in place of the system's.
+"""Runs the tests of the resolver, TLS, compression, commits and PostgreSQL with conda-forge's libraries.
 
 micromamba installs them under $XDG_CACHE_HOME/twofold. The build stays as it is, so they must keep its sonames.
 The newest OpenSSL has another, so the sources that use it are compiled with its headers instead."""
@@ -19,7 +19,7 @@ import lib  # noqa: E402
 import postgres  # noqa: E402
 
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "twofold")
-CURRENT = ("c-ares>=1.34", "openssl=3", "libpq>=18", "zstd>=1.5.7")
+CURRENT = ("c-ares>=1.34", "openssl=3", "libpq>=18", "zstd>=1.5.7", "liburing>=2.9")
 OWN_NETWORK = ["unshare", "-n", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
 
@@ -121,6 +121,12 @@ def test_compression_with_current_libzstd(world):
     run(world, os.path.join(os.environ["TF_BUILD"], "tests", "unit", "test_node_compression"))
     run_script(world, "compress")
     run_script(world, "compress_paths")
+
+
+def test_commits_with_current_liburing(world):
+    install(world, "current", CURRENT, "liburing.so.2")
+    run(world, os.path.join(os.environ["TF_BUILD"], "tests", "unit", "test_node_store_async_write"))
+    run_script(world, "commit_paths")
 
 
 def test_postgres_with_current_libpq(world):

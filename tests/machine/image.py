@@ -13,7 +13,8 @@ SYSTEM_PACKAGES = """systemd-sysv systemd-timesyncd systemd-resolved libpam-syst
     busybox-static e2fsprogs procps iproute2 sudo network-manager wpasupplicant hostapd iw openssh-server""".split()
 # The guest cannot fetch what twofold's package depends on.
 LIBRARIES = """libc-ares2 libevent-2.1-7 libevent-core-2.1-7 libevent-extra-2.1-7 libevent-openssl-2.1-7
-    libevent-pthreads-2.1-7 libhttp-parser2.9 libinih1 libjansson4 libmsgpackc2 libpq5 libsqlite3-0 libwslay1""".split()
+    libevent-pthreads-2.1-7 libhttp-parser2.9 libjansson4 libmsgpackc2 libpq5 libsqlite3-0 liburing2
+    libwslay1""".split()
 UNUSED_DRIVERS = "gpu media sound scsi infiniband ethernet iio staging".split()
 BOOT_MODULES = "virtio_pci virtio_blk crc32c_generic ext4".split()
 # They only cost processor time.
