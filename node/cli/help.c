@@ -172,5 +172,6 @@ int tf_cmd_help(int argc, char **argv)
         return tf_out_finish("help", TF_EXIT_OK);
     }
     const tf_command *command = tf_command_find(argv[1]);
-    return command != NULL ? tf_help_for_arguments(command, argc - 1, argv + 1) : tf_unknown_command(argv[1]);
+    return command != NULL ? tf_help_for_arguments(command, argc - 1, argv + 1)
+                           : tf_unknown_command(tf_commands, argv[1]);
 }

@@ -2,6 +2,7 @@
 #include <stdarg.h>
 
 #include "node/cli/cli.h"
+#include "node/cli/suggest.h"
 
 #define DASH_HINT "; if it is not meant as an option, put -- before it, after all options"
 
@@ -66,24 +67,6 @@ static int find_letter(const tf_option *table, char letter)
     return -1;
 }
 
-/* The known name that shares the longest beginning with the one that was given, for a hint. */
-static const char *nearest(const tf_option *table, const char *name, size_t len)
-{
-    const char *best = NULL;
-    size_t best_score = 1;
-    for (int i = 0; table[i].name != NULL; i++) {
-        size_t score = 0;
-        while (score < len && table[i].name[score] == name[score]) {
-            score++;
-        }
-        if (score > best_score) {
-            best = table[i].name;
-            best_score = score;
-        }
-    }
-    return best;
-}
-
 static int fail(tf_options *o)
 {
     o->failed = true;
@@ -92,7 +75,7 @@ static int fail(tf_options *o)
 
 static int unknown_long(tf_options *o, const char *name, size_t len)
 {
-    const char *hint = nearest(o->table, name, len);
+    const char *hint = tf_suggest_option(o->table, tf_slice_of(name, len));
     if (hint != NULL) {
         (void)tf_usage(o->command, "unknown option --%.*s; did you mean --%s?", (int)len, name, hint);
     } else {

@@ -1,9 +1,10 @@
 #include "node/cli/suggest.h"
 
-#include "node/cli/cli.h"
 #include "node/cli/help_pages.h"
+#include "node/config/config_keys.h"
 
-#define PREFIX_MIN 3u /* shorter beginnings fit too many names */
+#define PREFIX_MIN 3u  /* shorter beginnings fit too many names */
+#define NAMES_MAX 128u /* more than the commands, or the options of one */
 
 /* What other tools, or twofold's other commands, call the same thing. */
 static const struct {
@@ -18,13 +19,16 @@ static const struct {
     {"delete", "rm"},     {"del", "rm"},         {"remove", "rm"},      {"purge", "trim"},    {"tickets", "invites"},
 };
 
-/* A later one is a better match. */
-typedef enum likeness { UNRELATED, SAME_BEGINNING, ONE_TYPO, SYNONYM, SAME } likeness;
+typedef struct candidates {
+    const char *names[NAMES_MAX];
+    size_t count;
+} candidates;
 
-typedef struct match {
-    const char *name;
-    likeness likeness;
-} match;
+static void add(candidates *known, const char *name)
+{
+    TF_ASSERT(known->count < NAMES_MAX);
+    known->names[known->count++] = name;
+}
 
 static bool is_synonym(const char *typed, const char *name)
 {
@@ -36,47 +40,42 @@ static bool is_synonym(const char *typed, const char *name)
     return false;
 }
 
-/* Both texts begin at their first difference, and neither is empty. */
-static bool is_one_typo(const char *typed, const char *name)
+/* Prefers the completion of an abbreviation, then the correction of a typo, then a name that begins alike. */
+static const char *most_likely(const char *typed, const candidates *known)
 {
-    const bool is_wrong = strcmp(typed + 1, name + 1) == 0;
-    const bool is_extra = strcmp(typed + 1, name) == 0;
-    const bool is_missing = strcmp(typed, name + 1) == 0;
-    const bool is_swapped = typed[0] == name[1] && typed[1] == name[0] && strcmp(typed + 2, name + 2) == 0;
-    return is_wrong || is_extra || is_missing || is_swapped;
+    const char *begun = NULL;
+    size_t longest = 1;
+    for (size_t i = 0; i < known->count; i++) {
+        const char *name = known->names[i];
+        size_t shared = 0;
+        while (typed[shared] != '\0' && typed[shared] == name[shared]) {
+            shared++;
+        }
+        if (shared > longest) {
+            begun = name;
+            longest = shared;
+        }
+    }
+    const bool is_abbreviation = begun != NULL && typed[longest] == '\0';
+    const char *nearest = is_abbreviation ? NULL : tf_config_nearest(typed, known->names, known->count);
+    if (nearest != NULL) {
+        return nearest;
+    }
+    return is_abbreviation || longest >= PREFIX_MIN ? begun : NULL;
 }
 
-static likeness likeness_of(const char *typed, const char *name)
-{
-    if (strcmp(typed, name) == 0) {
-        return SAME;
-    }
-    if (is_synonym(typed, name)) {
-        return SYNONYM;
-    }
-    size_t shared = 0;
-    while (typed[shared] != '\0' && typed[shared] == name[shared]) {
-        shared++;
-    }
-    if (typed[shared] == '\0' || name[shared] == '\0') {
-        return shared >= PREFIX_MIN ? SAME_BEGINNING : UNRELATED;
-    }
-    return is_one_typo(typed + shared, name + shared) ? ONE_TYPO : UNRELATED;
-}
-
-static void consider(match *best, const char *typed, const char *name)
-{
-    const likeness found = likeness_of(typed, name);
-    if (found > best->likeness) {
-        *best = (match){name, found};
-    }
-}
-
-static tf_suggestion suggestion_of(match best)
+static tf_suggestion suggest_command(const char *typed, const candidates *known)
 {
     tf_suggestion out = {""};
-    if (best.likeness != UNRELATED && best.likeness != SAME) {
-        (void)snprintf(out.text, sizeof(out.text), "; did you mean '%s'?", best.name);
+    const char *meant = most_likely(typed, known);
+    for (size_t i = 0; i < known->count; i++) {
+        if (strcmp(typed, known->names[i]) == 0) {
+            return out;
+        }
+        meant = is_synonym(typed, known->names[i]) ? known->names[i] : meant;
+    }
+    if (meant != NULL) {
+        (void)snprintf(out.text, sizeof(out.text), "; did you mean '%s'?", meant);
     }
     return out;
 }
@@ -86,20 +85,31 @@ tf_suggestion tf_suggest_subcommand(const char *command, const char *typed)
     if (strcmp(command, "peer") == 0 && strcmp(typed, "add") == 0) {
         return (tf_suggestion){"; to add a peer, use `twofold invite`"};
     }
-    match best = {.likeness = UNRELATED};
+    candidates known = {.count = 0};
     for (const tf_help_page *page = tf_help_pages; page->command != NULL; page++) {
         if (page->subcommand != NULL && strcmp(page->command, command) == 0) {
-            consider(&best, typed, page->subcommand);
+            add(&known, page->subcommand);
         }
     }
-    return suggestion_of(best);
+    return suggest_command(typed, &known);
 }
 
-int tf_unknown_command(const char *typed)
+const char *tf_suggest_option(const tf_option *table, tf_slice typed)
 {
-    match best = {.likeness = UNRELATED};
-    for (const tf_command *command = tf_commands; command->name != NULL; command++) {
-        consider(&best, typed, command->name);
+    char word[TF_SUGGESTION_MAX];
+    candidates known = {.count = 0};
+    for (const tf_option *option = table; option->name != NULL; option++) {
+        add(&known, option->name);
     }
-    return tf_usage("", "unknown command '%s'%s", typed, suggestion_of(best).text);
+    (void)snprintf(word, sizeof(word), "%.*s", (int)typed.len, (const char *)typed.data);
+    return most_likely(word, &known);
+}
+
+int tf_unknown_command(const tf_command *commands, const char *typed)
+{
+    candidates known = {.count = 0};
+    for (const tf_command *command = commands; command->name != NULL; command++) {
+        add(&known, command->name);
+    }
+    return tf_usage("", "unknown command '%s'%s", typed, suggest_command(typed, &known).text);
 }

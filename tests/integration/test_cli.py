@@ -81,6 +81,8 @@ def test_wrong_usage_of_pub(world):
         (["pub", URI, "x" * 129, "m"], USAGE, "invalid channel name", "128"),
         ([*pub, "--nonsense"], USAGE, "unknown option --nonsense"),
         ([*pub, "--retry"], USAGE, "did you mean --retry-limit?"),
+        ([*pub, "--retries"], USAGE, "did you mean --retry-limit?"),
+        ([*pub, "--evrbose"], USAGE, "did you mean --verbose?"),
         ([*pub, "-x"], USAGE, "unknown option -x"),
         ([*pub, "--id"], USAGE, "--id needs a value"),
         ([*pub, "-f"], USAGE, "-f needs a value"),

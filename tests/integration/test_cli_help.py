@@ -367,14 +367,15 @@ def test_slips_get_a_hint(world):
              "stauts": "status", "enrol": "enroll", "help publish": "pub", "publish --help": "pub",
              "channel rm local c": "delete", "channel list local": "ls", "channel trmi": "trim",
              "help channel rm": "delete", "peer delete car": "rm", "peer remove car": "rm", "peer list": "ls",
-             "remote delete home": "rm", "remote list": "ls", "store verify": "check", "ref list": "ls"}
+             "remote delete home": "rm", "remote list": "ls", "store verify": "check", "ref list": "ls",
+             "usb": "sub", "stat": "status", "pubky": "pubkey"}
     rows = [(line.split(), USAGE, f"did you mean '{name}'?") for line, name in meant.items()]
     check_rows(world, [*rows,
                        (["peer", "add", "car"], USAGE, "twofold invite"),
                        (["pub", "local", "temp", "-5"], USAGE, "unknown option -5", "put -- before it"),
                        (["call", "local", "heater", "set", "-.5"], USAGE, "put -- before it"),
                        (["check", "depot.conf"], USAGE, "twofold check -c depot.conf")])
-    for line in "nonsense", "x", "peer rm", "channel clear local c":
+    for line in "nonsense", "x", "peer rm", "channel clear local c", "channel tail local c":
         assert "did you mean" not in world.twofold(*line.split()).ends(USAGE)[1]
 
 
