@@ -11,9 +11,9 @@ import lib
 OWN_FILES = Path(__file__).resolve().parent / "root"
 SYSTEM_PACKAGES = """systemd-sysv systemd-timesyncd systemd-resolved libpam-systemd udev dbus dbus-user-session kmod
     busybox-static e2fsprogs procps iproute2 sudo network-manager wpasupplicant hostapd iw openssh-server""".split()
-# The guest cannot fetch what twofold's package depends on.
+# The guest cannot fetch what twofold's packages depend on. Only that of release 0.8 needs libinih1.
 LIBRARIES = """libc-ares2 libevent-2.1-7 libevent-core-2.1-7 libevent-extra-2.1-7 libevent-openssl-2.1-7
-    libevent-pthreads-2.1-7 libhttp-parser2.9 libjansson4 libmsgpackc2 libpq5 libsqlite3-0 liburing2
+    libevent-pthreads-2.1-7 libhttp-parser2.9 libinih1 libjansson4 libmsgpackc2 libpq5 libsqlite3-0 liburing2
     libwslay1""".split()
 UNUSED_DRIVERS = "gpu media sound scsi infiniband ethernet iio staging".split()
 BOOT_MODULES = "virtio_pci virtio_blk crc32c_generic ext4".split()
