@@ -14,7 +14,7 @@ HANG = 600  # for a whole script, whose tests have their own limits
 def extract(world, packages=("python",)):
     """The release's scripts keep their own helpers and manual. The `packages` under test are this tree's."""
     source = Path(world.path("release"))
-    releases.extract(source, "README.md", "deploy", "tests/integration", "tests/interop")
+    releases.extract(source, "README.md", "deploy", "proto", "tests/integration", "tests/interop")
     for package in packages:
         shutil.rmtree(source / "deploy" / package)
         (source / "deploy" / package).symlink_to(Path(releases.ROOT, "deploy", package))

@@ -162,6 +162,25 @@ def test_relays_need_neither_pg_locks_nor_standard_strings(world: lib.World, sta
 
 
 @with_servers
+def test_relays_before_0_8_do_not_share_the_store(world: lib.World, start: Start) -> None:
+    """psql stands in for such a relay. It takes the one lock of 0.5 to 0.7, and resumes as every relay does."""
+    server = start()
+    machine.stop(*relays(world, server.url, 1))
+    old = lib.Program([postgres.program("psql"), "-XqAt", server.url], subprocess.PIPE, world.env, world.folder)
+    world.programs.append(old)
+    old.process.stdin.write(b"SELECT pg_advisory_lock(1953984359, pg_backend_pid());\n"
+                            b"SELECT twofold.resume(1, '', 0, '{}', '{}', '{}', '{}', '{}');\n")
+    old.process.stdin.flush()
+    old.err.wait_for("this store needs twofold 0.8 or later")
+    refused = world.twofold("relay", "--store", server.url, "--data", "refused", "--listen", "127.0.0.1:0")
+    assert "upgrade or stop it first" in refused.ends(lib.NEGATIVE)[1]
+    old.kill()
+    server.wait_sql("SELECT count(*) FROM pg_locks WHERE classid = 1953984359", 0)
+    relay, = relays(world, server.url, 1)
+    world.pub(relay.uri, "c", "m").succeeds()
+
+
+@with_servers
 def test_settings_that_weaken_acks_are_logged_when_they_change(world, start):
     server = start()
     relay, = relays(world, server.url, 1)

@@ -6,6 +6,14 @@ import released_tests
 
 SCRIPTS = """test_channel test_check test_cli test_config test_durable test_patterns test_remote
     test_blocking test_library_programs test_python""".split()
-EXCLUSIONS = {}
+STRUCT_API = "written_for_0_2.c uses the struct API, which is no longer installed"
+EXCLUSIONS = {
+    "test_library_programs:test_free_sends_what_the_last_ack_has_overtaken": STRUCT_API,
+    "test_library_programs:test_free_gives_up_and_logs_what_it_discards": STRUCT_API,
+    "test_library_programs:test_default_behavior_is_that_of_0_3": STRUCT_API,
+    "test_library_programs:test_variable_restores_the_behavior_of_0_2": STRUCT_API,
+    "test_remote:test_ambiguous_local_stays_a_name_and_the_suggested_form_works":
+        "local names the relay on this machine, even with TWOFOLD_URI",
+}
 
 lib.main(released_tests.define("integration", SCRIPTS, EXCLUSIONS))
