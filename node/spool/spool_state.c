@@ -181,7 +181,6 @@ tf_spool_summary tf_spool_state_summarize(const tf_files *files)
     tf_spool_summary summary = {0};
     if (tf_files_open(files, TF_SPOOL_STATE_FILE, TF_FILE_READ, &state.file) == TF_OK && read_all(&state, NULL) == TF_OK) {
         memcpy(summary.channel, state.channel, sizeof(summary.channel));
-        summary.was_used = state.progress.spooled > 0;
         summary.has_waiting = state.progress.spooled > state.progress.answered;
     }
     tf_spool_state_close(&state);

@@ -62,7 +62,6 @@ typedef struct tf_spool_state {
 typedef struct tf_spool_summary {
     char channel[TF_CHANNEL_NAME_MAX + 1]; /* empty: there is no valid file */
     bool has_waiting;                      /* only a hint, since the log decides */
-    bool was_used;
 } tf_spool_summary;
 
 /* Changes nothing. */

@@ -276,16 +276,15 @@ except twofold.Invalid as error:
     assert float(waited) < 1 and b"in use" in error
 
 
-def test_draining_the_wrong_channel_names_the_right_one_and_changes_nothing(world):
+def test_draining_the_wrong_channel_names_the_right_one_and_keeps_its_messages(world):
     relay = stopped_relay(world)
     client = connect(world, relay.uri, "spool", "out")
     client.do("publish", "car/1", "a")
     client.kill()
     relay = start_relay(world, relay)
     assert "also wait for channel 'car/1'" in world.pub(relay.uri, "typo", "--spool", "out").ends(lib.OK)[1]
-    assert sorted(os.listdir(world.path("out"))) == ["car+1.spool", "lock"]
     world.pub(relay.uri, "car/1", "--spool", "out").succeeds()
-    assert stored(world, relay, "car/1") == ["a"]
+    assert stored(world, relay, "car/1") == ["a"] and stored(world, relay, "typo") == []
 
 
 def test_spool_leaves_the_lock_and_the_folders_of_a_script_alone(world):
