@@ -25,7 +25,7 @@ read = any
 write = group:cars
 {KEPT}
 """
-# The bridge has no max_age, so only a stored note tells that the stranded message is a mistake.
+# Without the bridge's max_age, release 0.8 would warn of the stranded message only from a note of its own.
 VEHICLE = f"""{EMBEDDED}{MQTT}refused = drop
 [node]
 accept = local
@@ -44,6 +44,7 @@ channel = up/data
 {KEPT}
 [bridge "fleet"]
 peer = depot
+max_age = 50y
 push = up/* fleet/*
 """
 TOO_LARGE = bytes(1500000)
