@@ -1,12 +1,10 @@
 """Compares the library with its headers."""
-import os
 import re
 import subprocess
 
 
 def check_exports(library, include):
-    """There are two headers, and the library exports exactly the functions that they declare."""
-    assert sorted(os.listdir(include)) == ["twofold.h", "twofold_async.h"]
+    """The library exports exactly the functions that its headers declare."""
     assert "[libtwofold.so.0]" in subprocess.check_output(["readelf", "-d", library], text=True)
     symbols = subprocess.check_output(["nm", "-D", "--defined-only", "--extern-only", "-j", library], text=True).split()
     text = subprocess.check_output(["cc", "-E", "-P", include + "/twofold.h"], text=True)

@@ -69,6 +69,7 @@ def check_prefix(world, flags):
     libdir, examples = os.path.dirname(library), world.path("prefix/share/doc/twofold/examples")
     world.env.update(PKG_CONFIG_PATH=libdir + "/pkgconfig", CMAKE_PREFIX_PATH=world.path("prefix"),
                      CFLAGS=" ".join(flags), CXXFLAGS=" ".join(flags + STRICT + ["-std=c++11"]))
+    assert sorted(os.listdir(world.path("prefix/include"))) == ["twofold.h", "twofold_async.h"]
     header.check_exports(library, world.path("prefix/include"))
 
     run(world, "cmake", "-S", examples, "-B", "by-cmake")
