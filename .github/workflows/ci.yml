@@ -24,6 +24,6 @@ jobs:
           git config --system --add safe.directory '*'
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the compatibility tests build earlier releases
+          fetch-depth: 0 # the compatibility tests build release 0.8
           persist-credentials: false
       - run: .ci/run
