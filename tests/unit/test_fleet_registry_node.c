@@ -55,7 +55,7 @@ START_TEST(cursor_moves_in_a_channel_at_its_limit)
 {
     start_relay((tf_node_config){0});
     tf_catalog *catalog = tf_node_inspect(nodes[HOST]).store->ctx;
-    catalog->cursors_max = TF_CURSORS_PER_CHANNEL; /* as on PostgreSQL beside a relay of release 0.3 */
+    catalog->cursors_max = TF_CURSORS_PER_CHANNEL; /* as on PostgreSQL before cursors.sql has run */
     prepare_replacement();
     for (uint32_t key = 3; key < TF_CURSORS_PER_CHANNEL + 2; key++) {
         tf_local_channel *local = subscribe_as(key, "pull");
