@@ -17,7 +17,8 @@ tf_err tf_hub_answer(tf_conn *conn, tf_local promise, tf_slice data, const tf_me
     if (promise == TF_LOCAL_NONE) {
         return TF_OK;
     }
-    tf_answer answer = {.promise = promise, .kind = TF_RESOLUTION_DATA, .data = data, .refs = refs, .ref_count = count};
+    tf_answer answer = {
+        .promise = promise, .kind = TF_RESOLUTION_DATA, .data = data, .refs = refs, .ref_count = count};
     return tf_router_resolve(conn->rpc->router, conn->rpc->now, &answer, 1);
 }
 

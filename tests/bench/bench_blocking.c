@@ -1,5 +1,4 @@
-/* bench_blocking URI KEY COUNT: publishes with the blocking client, one message at a time. It needs only the header of
- * release 0.3, so it also runs on that release's library. */
+/* bench_blocking URI KEY COUNT: publishes with the blocking client, one message at a time. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <twofold.h>
