@@ -21,7 +21,7 @@ def test_header_is_for_users(world):
     assert not re.findall(r"\b[A-Z]\d{1,2}\b(?<!C11)|PROTOCOL|\w+/\w+\.[ch]\b", comments)
     for compiler, language, *flags in (("cc", "c"), ("c++", "c++", "-std=c++11")):
         for name in ("twofold.h", "twofold_async.h"):
-            source = world.write("user", f"#include <{name}>\n")
+            source = world.write("user", f"#include <{name}>\nsize_t (*length)(const char *) = strlen;\n")
             subprocess.run([compiler, "-fsyntax-only", "-Wall", "-Wextra", "-Wpedantic", "-Werror", *flags,
                             f"-I{BUILD}/include", "-x", language, source], check=True)
 
