@@ -297,6 +297,23 @@ def test_push_to_a_broker_hides_no_stranded_readings(world):
     car.stop().start().relay.err.wait_for("event=mqtt_stranded channel=upp/data")
 
 
+def test_readings_that_are_only_for_a_broker_are_not_stranded(world):
+    fleet = Fleet(world, None)
+    broker = Node(world, "broker", "mqtt-vehicle")
+    broker.text = f"[mqtt]\naddress = 127.0.0.1:{broker.port}\nanonymous = yes\n"
+    cloud = broker.start().raw().subscribe("gps", qos=1)
+    car = Node(world, "car1", "mqtt-vehicle")
+    car.text = (f'[node]\nname = car1\n[peer "depot"]\nticket = {fleet.invite("car1", "--group", "cars")}\njoin = yes\n'
+                f'[bridge "fleet"]\npeer = depot\npush = up/data fleet/data\n'
+                f'[bridge "cloud"]\nbroker = mqtt://127.0.0.1:{broker.port}\npush = "#"\nstart = first\n'
+                f"[mqtt]\naddress = 127.0.0.1:{car.port}\nanonymous = yes\n")
+    car.start().raw().publish("gps", "sent")
+    cloud.receive("gps", "sent")
+    car.stop().start().raw().publish("gps", "after a restart")
+    cloud.receive("gps", "after a restart")
+    assert "mqtt_stranded" not in car.stop().relay.err.text()
+
+
 def test_backend_works_without_min_qos(world):
     fleet = Fleet(world, None)
     fleet.edit("min_qos = 1", "")

@@ -115,6 +115,7 @@ void files_write_vehicle(const vehicle *v)
     if (HAS(setup, SHORT_QUEUES)) {
         set(&out, "channel \"up/*\"", "max_count = %u", SHORT_QUEUE);
     }
+    set(&out, "channel \"mqtt\"", "max_age = 7d"); /* its topics are local */
     if (HAS(setup, SMALL_MQTT)) {
         set(&out, "channel \"mqtt\"", "max_bytes = %u", LOCAL_SHARE);
     }
