@@ -57,6 +57,17 @@ static tf_slice read_bare(config_parser *p, tf_slice value)
     return value;
 }
 
+/* Typographic quotes and directional marks come with pasted text, and would keep the name from matching. */
+static bool has_pasted_marks(tf_slice name)
+{
+    static const char *const marks[] = {"\u2018", "\u201c", "\u201d", "\u201e", "\u200e", "\u200f"};
+    bool found = false;
+    for (size_t i = 0; i < sizeof(marks) / sizeof(marks[0]); i++) {
+        found = found || memmem(name.data, name.len, marks[i], strlen(marks[i])) != NULL;
+    }
+    return found;
+}
+
 tf_err tf_config_add_denied_name(config_parser *p, tf_config_list *names, tf_slice value, char why[TF_WHY_MAX])
 {
     uint8_t room[TF_ANY_USER_NAME_MAX];
@@ -72,6 +83,10 @@ tf_err tf_config_add_denied_name(config_parser *p, tf_config_list *names, tf_sli
     const unsigned space = tf_unicode_space_find(name);
     if (space != 0 && !is_quoted) {
         return tf_why(why, CONFIG_UNQUOTED_SPACE, tf_unicode_space_name(space), space);
+    }
+    if (!is_quoted && has_pasted_marks(name)) {
+        return tf_why(why, "the name contains typographic quotes or a directional mark; retype the line, or put the "
+                           "name in double quotes to keep them");
     }
     tf_config_check_quoted_spaces(p, name);
     if (!tf_wr_ok(&w) || name.len == 0 || !tf_mqtt_string_is_valid(name)) {

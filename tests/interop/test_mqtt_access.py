@@ -225,6 +225,9 @@ def test_pasted_space_does_not_admit_a_denied_user(world):
             path = world.write("pasted.conf", f"{config}deny_name ={value}\n".replace("~", space))
             err = world.twofold("relay", "-c", path, "--listen", "127.0.0.1:0").ends(lib.BAD_CONFIG)[1]
             assert "pasted.conf:4: deny_name: " in err and f"(U+{ord(space):04X}); retype the line" in err, err
+    for value in "\u201cmallory\u201d", "\u2018mallory\u2019", "mallory\u200e":
+        path = world.write("pasted.conf", f"{config}deny_name = {value}\n")
+        assert "typographic quotes or a directional mark" in world.twofold("check", "-c", path).ends(lib.BAD_CONFIG)[1]
 
 
 def test_bad_files_are_reported_with_their_line(world):
