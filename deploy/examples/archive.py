@@ -33,7 +33,7 @@ def main(key: str, uri: str, pattern: str) -> None:
         end_torn_line()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     with twofold.connect(uri, identity=key) as relay:
-        messages = relay.subscribe(pattern, start="first", durable="archive")
+        messages = relay.subscribe(pattern, durable="archive")
         for m in messages:
             write(m)
             newest = {m.channel: m}

@@ -243,7 +243,7 @@ def forget_deleted_folder(uri: str, identity: str | None, channel: str, path: Pa
 
 def receive(relay: twofold.Connection, channel: str, path: Path, once: bool) -> None:
     folder = Folder(path)
-    messages = relay.subscribe(channel, durable=cursor_of(path), start="first", wait_for_channel=True, on_gap=report)
+    messages = relay.subscribe(channel, durable=cursor_of(path), wait_for_channel=True, on_gap=report)
     for message in follow(messages, folder):
         try:
             part = parse_part(message)

@@ -19,6 +19,6 @@ def name_of(node_id: str) -> str:
 
 
 with twofold.connect("depot") as depot:
-    for m in depot.subscribe("fleet/data", durable="names", start="first"):
+    for m in depot.subscribe("fleet/data", durable="names"):
         print(name_of(m.sender), m.body, flush=True)
         m.done()

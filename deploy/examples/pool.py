@@ -29,7 +29,7 @@ def work(m: twofold.Message) -> None:
 
 # Keep this order, so that the pool ends before the connection.
 with twofold.connect("local") as relay, ThreadPoolExecutor(4) as pool:
-    jobs = relay.subscribe("jobs", durable="w", start="first")
+    jobs = relay.subscribe("jobs", durable="w")
     for number in signal.SIGTERM, signal.SIGINT:
         signal.signal(number, lambda *_: jobs.close())
     for m in jobs:

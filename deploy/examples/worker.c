@@ -31,7 +31,7 @@ static tf_err copy(const tf_event *message, const char *to)
 static tf_err work(const char *pattern, const char *to)
 {
     /* Without echo the worker never copies its own copies. */
-    tf_err err = tf_relay_subscribe(relay, pattern, TF_OPTIONS("durable", "worker", "start", "first", "echo", "no"), 0);
+    tf_err err = tf_relay_subscribe(relay, pattern, TF_OPTIONS("durable", "worker", "echo", "no"), 0);
     while (err == TF_OK) {
         const tf_event *message = NULL;
         err = tf_relay_next(relay, &message, TF_FOREVER);

@@ -82,10 +82,13 @@ func WaitForRoom() Option { return With("wait_for_room", "yes") }
 func Receipt() Option { return With("receipt", "yes") }
 
 // Durable makes the relay keep a subscription's position, under this name and the connection's key.
-// The start then applies only the first time.
+// The start then applies only the first time, and its default is StartFirst.
 func Durable(name string) Option { return With("durable", name) }
 
-// StartFirst starts a subscription at the oldest message, instead of the next new one.
+// StartNew starts a subscription at the next new message. It is the default without Durable.
+func StartNew() Option { return With("start", "new") }
+
+// StartFirst starts a subscription at the oldest stored message.
 func StartFirst() Option { return With("start", "first") }
 
 // StartLast starts a subscription at the newest stored message.

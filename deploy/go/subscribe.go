@@ -75,6 +75,12 @@ func (r *Relay) Subscribe(ctx context.Context, name string, options ...Option) (
 	if s.onGap = extract[func(Gap)](&options); s.onGap == nil {
 		s.onGap = logGap
 	}
+	for _, option := range options {
+		if option.name == "durable" { // libtwofold 0.8 has another default; a later start overrides this one
+			options = append([]Option{StartFirst()}, options...)
+			break
+		}
+	}
 	s.cookie = r.submit(ctx, command{verb: C.VERB_SUBSCRIBE, texts: [2]string{name}, options: wordsOf(options)}, s)
 	if err := s.awaitReady(); err != nil {
 		return nil, err

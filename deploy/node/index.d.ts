@@ -161,7 +161,10 @@ export interface Copy {
 
 /** The options of `subscribe`. The timeout applies until the relay has accepted. */
 export interface SubscribeOptions extends Wait {
-  /** "new" (the default), "first", "last", a time ago such as "1h", a seq or a Date. A number is never a time. */
+  /**
+   * "new", "first", "last", a time ago such as "1h", a seq or a Date. A number is never a time.
+   * The default is "first" with `durable`, and otherwise "new".
+   */
   start?: string | number | Date;
   /** The relay keeps the position under this name and the connection's key. `start` applies only the first time. */
   durable?: string | false;

@@ -19,7 +19,8 @@ const tf_help_page tf_help_pages[] = {
     },
     {
         .command = "sub",
-        .text = "It prints only new messages unless you give --from, and runs until interrupted unless you give -n.\n",
+        .text = "It prints only new messages unless you give --from or --durable. A new durable name starts at the\n"
+                "first stored message by default. It runs until interrupted unless you give -n.\n",
         .example = "twofold pub local news hello\n"
                    "twofold sub local news --from first -n 1\n",
     },
@@ -112,7 +113,7 @@ const tf_help_page tf_help_pages[] = {
         .text = "Stop the subscriber first, or its position returns. The relay then keeps no messages for it.\n"
                 "`twofold status` prints this command for each subscriber that is behind.\n",
         .options = "owner keep-used data " CLIENT_OPTIONS,
-        .example = "twofold sub local news --durable reader --from first -n 1\n"
+        .example = "twofold sub local news --durable reader -n 1\n"
                    "twofold channel forget-cursor local news reader\n",
     },
     {
@@ -132,7 +133,7 @@ const tf_help_page tf_help_pages[] = {
         .summary = "make a durable subscriber or an MQTT session receive earlier messages again",
         .text = "NAME is its durable name or client identifier. Stop a durable subscriber first.\n" NAMES_THE_RELAY,
         .options = "from owner user data json",
-        .example = "twofold sub local news --durable billing --from first -n 1\n"
+        .example = "twofold sub local news --durable billing -n 1\n"
                    "twofold channel rewind news billing --from 2h\n",
     },
     {

@@ -16,6 +16,12 @@ typedef struct tf_sub_options {
     tf_pattern_share share;
 } tf_sub_options;
 
+/* The start of a subscription that gives none. A new durable name gets the messages that have waited for it. */
+static inline tf_start tf_start_default(bool is_durable)
+{
+    return is_durable ? TF_START_FIRST : TF_START_NEW;
+}
+
 /* tf_peer_subscribe for a share of the pattern's channels. */
 TF_MUST_CHECK tf_err tf_peer_subscribe_share(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value,
                                              tf_slice durable, tf_pattern_share share);

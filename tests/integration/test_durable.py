@@ -36,6 +36,23 @@ def test_the_next_one_goes_on_behind_what_was_printed(world):
     assert out == b"" and cursors(world, relay) == {"d": 11}
 
 
+def test_new_name_starts_at_the_first_message(world):
+    relay = world.relay()
+    fill(world, relay, 3)
+    for name, channels in ("single", "c"), ("pattern", "c*"):
+        assert numbers(world.sub(relay.uri, channels, "--durable", name, "-n", "3").succeeds()) == [1, 2, 3]
+
+
+def test_recreated_channel_is_read_from_its_first_message(world):
+    relay = world.relay()
+    for count in 3, 7, 2:
+        fill(world, relay, count)
+        for name, channels in ("single", "c"), ("pattern", "c*"):
+            out, _ = world.sub(relay.uri, channels, "--durable", name, "-n", str(count)).ends(OK)
+            assert numbers(out) == list(range(1, count + 1)), name
+        machine.channel(world, relay, "delete", "c", "--refill").succeeds()
+
+
 def test_file_is_synced_in_batches_before_messages_are_confirmed(world):
     relay = world.relay()
     fill(world, relay, 5000)
@@ -70,7 +87,7 @@ def test_from_counts_when_there_is_no_position_and_others_have_their_own(world):
     assert numbers(durable(world, relay, "--from", "4", "-n", "2", name="e").succeeds()) == [4, 5]
 
     def begins_at_the_end(timeout):
-        assert durable(world, relay, "-W", timeout, name="new").ends(TIMEOUT)[0] == b""
+        assert durable(world, relay, "--from", "new", "-W", timeout, name="new").ends(TIMEOUT)[0] == b""
         return "new" in cursors(world, relay)
 
     lib.with_enough_time(begins_at_the_end)

@@ -144,6 +144,18 @@ def refusals_have_the_same_codes(world, _network, language):
 
 
 @in_each_client()
+def only_a_durable_subscription_starts_at_the_first_message_by_default(world, _network, language):
+    cases = ({"durable": "d"}, 1), ({"durable": "d", "start": "new"}, 2), ({"start": "new", "durable": "d"}, 2), ({}, 2)
+    for number, (ending, (options, expected)) in enumerate(itertools.product(("", "*"), cases)):
+        world.twofold("pub", f"news{number}", "stored").succeeds()
+        client = connect(world, language)
+        client.do("subscribe", f"news{number}{ending}", **options)
+        world.twofold("pub", f"news{number}", "live").succeeds()
+        assert take(client) == [expected], (ending, options)
+        client.do("close", timeout=PATIENT)
+
+
+@in_each_client()
 def replaced_consumer_gets_no_more(world, network, language):
     world.twofold("pub", "news", "--count", "1500").succeeds()  # enough to pause a subscription
     client = connect(world, language)

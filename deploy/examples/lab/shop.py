@@ -13,7 +13,7 @@ def place(depot: twofold.Connection, order: str) -> twofold.Ack:
 
 
 def ship_next(depot: twofold.Connection, ship: Callable[[str], None]) -> None:
-    with depot.subscribe("orders", durable="shipping", start="first") as orders:
+    with depot.subscribe("orders", durable="shipping") as orders:
         message = orders.next()
         ship(message.text)
         message.confirm(wait=True)

@@ -3,7 +3,7 @@ import { connect } from "twofold";
 
 const relay = await connect(process.argv[2], { identity: "app.key", wait: false, stopWhenRefused: false });
 try {
-  const orders = await relay.subscribe("orders", { durable: "shipping", start: "first" });
+  const orders = await relay.subscribe("orders", { durable: "shipping" });
   for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => orders.close());
   for await (const m of orders) {
     // Your work goes here. If it throws, the next run gets this message again.

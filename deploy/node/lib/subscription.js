@@ -89,7 +89,9 @@ class Subscription {
    * @param {(error: Error) => void} reject
    */
   constructor(client, name, options, resolve, reject) {
-    const words = check.word("the channel", name) + "\0" + check.options(options, ["onGap"]);
+    // libtwofold 0.8 has another default. A start among the options overrides this one.
+    const start = options?.durable ? "start\0first\0" : "";
+    const words = check.word("the channel", name) + "\0" + start + check.options(options, ["onGap"]);
     this.#client = client;
     this.#onGap = options.onGap ?? warnOfGap;
     this.#cookie = client.submit({ verb: Verb.subscribe, words }, options, {

@@ -30,7 +30,7 @@ fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let uri = env::args().nth(1).ok_or("usage: consume URI")?;
     let options = Options::new().identity("app.key").no_wait();
     let relay = options.keep_dialling().connect(&uri).wait()?;
-    let position = Subscribe::new().durable("shipping").start_first();
+    let position = Subscribe::new().durable("shipping");
     let mut orders = relay.subscribe("orders", position).wait()?;
     stop_at_signals();
     while !IS_STOPPING.load(Relaxed) {

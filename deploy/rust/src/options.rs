@@ -178,12 +178,18 @@ impl Publish {
 
 impl Subscribe {
     /// Makes the relay keep the position, under this name and the connection's key. The start then
-    /// applies only the first time.
-    pub fn durable(self, name: impl AsRef<str>) -> Self {
+    /// applies only the first time, and its default is `start_first`.
+    pub fn durable(mut self, name: impl AsRef<str>) -> Self {
+        self.settings.set_default("start", "first"); // libtwofold 0.8 has another default
         self.option("durable", name.as_ref())
     }
 
-    /// Starts at the oldest message, instead of the next new one.
+    /// Starts at the next new message. This is the default without `durable`.
+    pub fn start_new(self) -> Self {
+        self.option("start", "new")
+    }
+
+    /// Starts at the oldest stored message.
     pub fn start_first(self) -> Self {
         self.option("start", "first")
     }

@@ -35,7 +35,7 @@ func main() {
 }
 
 func consume(ctx context.Context, relay *twofold.Relay) error {
-	orders, err := relay.Subscribe(ctx, "orders", twofold.Durable("shipping"), twofold.StartFirst())
+	orders, err := relay.Subscribe(ctx, "orders", twofold.Durable("shipping"))
 	if err != nil {
 		return err
 	}
