@@ -78,7 +78,8 @@ def test_granted_right_replays_no_history_unless_durable(world):
     relay = world.relay("-c", config(""))
     world.pub(relay.uri, "car/idle", stdin=b"1\n2\n3\n").succeeds()
     world.pub(relay.uri, "car/busy", "old").succeeds()
-    subs = [watch(world, relay, *options) for options in ((), ("--from", "last"), ("--durable", "d"))]
+    starts = (), ("--from", "last"), ("--durable", "d", "--from", "new")
+    subs = [watch(world, relay, *options) for options in starts]
     world.pub(relay.uri, "car/busy", stdin=b"a\nb\n").succeeds()
     config("read = any")
     relay.signal(signal.SIGHUP)
