@@ -16,15 +16,25 @@ BATCH_SECONDS = 0.2  # the messages of this time share one sync
 
 
 def write(m: twofold.Message) -> None:
-    print(json.dumps({"channel": m.channel, "seq": m.seq, "body": m.body.decode(errors="replace")}), flush=True)
+    """On a full disk, it removes the part of the line that it has written."""
+    line = json.dumps({"channel": m.channel, "seq": m.seq, "body": m.body.decode(errors="replace")}).encode() + b"\n"
+    out, written = sys.stdout.fileno(), 0
+    try:
+        while written < len(line):
+            written += os.write(out, line[written:])
+    except OSError:
+        with contextlib.suppress(OSError):  # a pipe
+            if (end := os.lseek(out, 0, os.SEEK_CUR)) == os.fstat(out).st_size:  # nobody else has appended since
+                os.ftruncate(out, end - written)
+        raise
 
 
 def end_torn_line() -> None:
-    """A full disk or a power cut can leave half a line. Its message comes again."""
+    """A power cut can leave half a line. Its message comes again."""
     with contextlib.suppress(OSError), open(f"/dev/fd/{sys.stdout.fileno()}", "rb") as file:
         file.seek(-1, os.SEEK_END)
         if file.read() != b"\n":
-            print()
+            print(flush=True)
 
 
 def main(key: str, uri: str, pattern: str) -> None:
@@ -56,7 +66,7 @@ if __name__ == "__main__":
         sys.exit(__doc__)
     try:
         main(*sys.argv[1:])
-    except twofold.Error as error:
+    except (twofold.Error, OSError) as error:
         sys.exit(f"archive: {error}")
     except KeyboardInterrupt:
         sys.exit(130)

@@ -55,6 +55,52 @@ void tf_outlet_open(tf_outlet *outlet, int fd, tf_node *node)
     }
 }
 
+void tf_outlet_open_file(tf_outlet *outlet, int fd)
+{
+    struct stat status;
+    if (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode)) {
+        return;
+    }
+    outlet->stream = open_memstream(&outlet->bytes, &outlet->len);
+    if (outlet->stream == NULL) {
+        return;
+    }
+    outlet->is_file = true;
+    outlet->fd = fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    if (outlet->fd < 0) {
+        tf_outlet_close(outlet);
+    }
+}
+
+/* Removes `len` bytes that were written from `start` on, unless another writer's bytes lie between or after them. */
+static void take_back(int fd, off_t start, size_t len)
+{
+    struct stat file;
+    if (start >= 0 && fstat(fd, &file) == 0 && file.st_size == start + (off_t)len && ftruncate(fd, start) == 0) {
+        (void)lseek(fd, start, SEEK_SET); /* without O_APPEND, the descriptor's next writer would leave a hole */
+    }
+}
+
+/* Writes the whole queue, or fails and leaves the file as it was. */
+static ssize_t write_file(const tf_outlet *outlet)
+{
+    off_t start = -1;
+    for (size_t written = 0; written < outlet->len;) {
+        const ssize_t done = write(outlet->fd, outlet->bytes + written, outlet->len - written);
+        if (done < 0 && errno != EINTR) {
+            const int error = errno;
+            take_back(outlet->fd, start, written);
+            errno = error;
+            return -1;
+        }
+        if (done > 0 && written == 0 && (size_t)done < outlet->len) {
+            start = lseek(outlet->fd, 0, SEEK_CUR) - done; /* with O_APPEND, it is known only after the write */
+        }
+        written += done > 0 ? (size_t)done : 0;
+    }
+    return (ssize_t)outlet->len;
+}
+
 /* Each write is atomic, and ends with a whole line if one fits. */
 static ssize_t write_part(const tf_outlet *outlet)
 {
@@ -77,10 +123,10 @@ bool tf_outlet_write(tf_outlet *outlet)
         outlet->error = ENOMEM;
     }
     while (outlet->error == 0 && outlet->written < outlet->len) {
-        ssize_t done = write_part(outlet);
+        ssize_t done = outlet->is_file ? write_file(outlet) : write_part(outlet);
         if (done >= 0) {
             outlet->written += (size_t)done;
-        } else if ((errno == EAGAIN || errno == EINTR) && event_add(outlet->writable, NULL) == 0) {
+        } else if (!outlet->is_file && (errno == EAGAIN || errno == EINTR) && event_add(outlet->writable, NULL) == 0) {
             return false;
         } else {
             outlet->error = errno;

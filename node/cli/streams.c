@@ -1,5 +1,6 @@
 /* The process's stdout and stderr. While a reader stalls, data waits and diagnostics are dropped. */
 #include <errno.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <unistd.h>
 
@@ -27,6 +28,13 @@ void tf_streams_open(tf_node *node, const tf_cli *waiter, tf_time deadline)
     tf_out_redirect(streams.out.stream);
     streams.waiter = waiter;
     streams.deadline = deadline;
+}
+
+void tf_out_keep_records_whole(void)
+{
+    (void)signal(SIGXFSZ, SIG_IGN); /* a limit on file size must fail the write, and not end the process */
+    tf_outlet_open_file(&streams.out, STDOUT_FILENO);
+    tf_out_redirect(streams.out.stream);
 }
 
 static FILE *err_stream(void)

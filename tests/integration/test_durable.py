@@ -1,5 +1,8 @@
 """sub --durable: the relay keeps the position, over restarts of both."""
 import json
+import os
+import pathlib
+import re
 import signal
 import subprocess
 
@@ -71,14 +74,70 @@ def test_file_is_synced_in_batches_before_messages_are_confirmed(world):
     assert cursors(world, relay) == {"d": 5001} and 0 < disk.syncs < 500
 
 
-def test_torn_line_of_a_file_is_ended_before_the_next_message(world):
+def test_torn_record_of_a_file_is_ended_and_reported(world):
     relay = world.relay()
     fill(world, relay, 2)
-    with open(world.write("log", "torn"), "a+b") as log:
-        for _ in range(2):
-            assert world.sub(relay.uri, "c", "--durable", "d", "--from", "first", "-n", "1", stdout=log).wait() == OK
-        log.seek(0)
-        assert log.read() == b"torn\n1\n2\n"
+    for name, options, expected in ("lines", (), b"torn\n1\n2\n"), ("null", ("-0",), b"torn\x001\x002\x00"):
+        with open(world.write(name, "torn"), "a+b") as log:
+            for is_torn in True, False:
+                sub = world.sub(relay.uri, "c", "--durable", name, "-n", "1", *options, stdout=log)
+                assert sub.wait() == OK and ("incomplete record, which ends at byte 4" in sub.err.text()) == is_torn
+            log.seek(0)
+            assert log.read() == expected
+
+
+def with_size_limit(size):
+    return ["sh", "-c", f'ulimit -f {size // 512} && exec "$@"', "sh"]
+
+
+def check_whole_records(world, path, set_limit, error, mode="ab"):
+    """Each format fills its file twice. set_limit(BYTES) returns a prefix for the command that has that much room."""
+    relay = world.relay()
+    bodies = [b"<%d%s>" % (number, b"." * (9000 if number == 600 else 40)) for number in range(1, 2001)]
+    world.pub(relay.uri, "c", stdin=b"\n".join(bodies)).succeeds()
+    for number, options in enumerate([(), ("-0",), ("--json",), ("--raw",), ("--with-channel",), ("--raw", "-0")]):
+        arguments = relay.uri, "c", "--durable", f"d{number}", *options
+        whole = world.sub(relay.uri, "c", "--from", "first", "-n", "2000", *options).ends(OK)[0]
+        ends = [match.end() for match in re.finditer(rb'>("}\n|\n|\0|)', whole)]
+        earlier = whole[:ends[0]]
+        with open(path, "wb") as log:
+            log.write(earlier)
+        with open(path, mode) as log:
+            log.seek(0, os.SEEK_END)
+            for room in 16384, 32768:
+                command = [*set_limit(room), lib.TWOFOLD, "sub", "-i", world.key("sub"), *arguments]
+                world.programs.append(sub := lib.Program(command, env=world.env, stdout=log))
+                assert sub.wait() == lib.NEGATIVE and error in sub.err.text(), sub.err.text()
+                size = os.path.getsize(path) - len(earlier)
+                assert size in ends and pathlib.Path(path).read_bytes() == earlier + whole[:size], options
+            set_limit(4 << 20)
+            assert world.sub(*arguments, "-n", str(sum(end > size for end in ends)), stdout=log).wait() == OK
+        assert pathlib.Path(path).read_bytes() == earlier + whole, options
+        os.remove(path)
+
+
+def test_file_holds_each_record_whole_and_once_after_a_full_disk(world):
+    def resize(room):
+        subprocess.run(["mount", "-o", f"remount,size={room}", world.path("disk")], check=True)
+        return []
+
+    with machine.small_disk(world, "16k"):
+        check_whole_records(world, world.path("disk/log"), resize, "No space left")
+
+
+def test_file_holds_each_record_whole_and_once_after_a_size_limit(world):
+    check_whole_records(world, world.path("log"), with_size_limit, "File too large", mode="r+b")
+
+
+def test_failed_write_keeps_the_rest_of_an_overwritten_file(world):
+    relay = world.relay()
+    fill(world, relay, 1000)
+    with open(world.write("log", b"x" * 5000), "r+b") as log:
+        command = [*with_size_limit(512), lib.TWOFOLD, "sub", "-i", world.key("sub"), relay.uri, "c", "--durable", "d"]
+        world.programs.append(sub := lib.Program(command, env=world.env, stdout=log))
+        assert sub.wait() == lib.NEGATIVE
+        log.seek(512)
+        assert log.read() == b"x" * 4488
 
 
 def test_from_counts_when_there_is_no_position_and_others_have_their_own(world):

@@ -160,6 +160,17 @@ runpy.run_path({str(ROOT / "deploy/examples/archive.py")!r}, run_name='__main__'
     assert [json.loads(line)["seq"] for line in log.read_text().splitlines()[1:]] == list(range(1, 502))
 
 
+def test_archive_example_leaves_whole_lines_in_a_full_file(world):
+    relay = world.relay(allow=("pub", "app"))
+    world.pub(relay.uri, "c", "--count", "500").succeeds()
+    _, err = script(world, relay, f"""import resource, runpy
+resource.setrlimit(resource.RLIMIT_FSIZE, (1000, 1000))
+sys.stdout, sys.argv = open('log', 'a'), ['archive.py', KEY, URI, 'c*']
+runpy.run_path({str(ROOT / "deploy/examples/archive.py")!r}, run_name='__main__')""").ends(1)
+    seqs = [json.loads(line)["seq"] for line in pathlib.Path(world.path("log")).read_text().splitlines()]
+    assert "File too large" in err and seqs == list(range(1, machine.info(world, relay)["cursors"][0]["next"]))
+
+
 def test_lost_name_is_logged_and_ends_the_example(world):
     def rights(writers):
         return reloading.keys(world, "app", "other") + f'[channel "l*"]\nwrite = {writers}\n' + others
