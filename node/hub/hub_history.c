@@ -41,23 +41,32 @@ tf_history tf_hub_check_seen(const tf_port_call *call, const tf_args_subscribe *
 }
 
 /* The position holds if the message before it was already there when the cursor was set. */
+uint64_t tf_hub_carried_position(const tf_hub *hub, const tf_store_channel *channel, const tf_store_cursor *cursor)
+{
+    tf_stored stored;
+    if (cursor->next < 2 || cursor->next - 1 > channel->head) {
+        return 1;
+    }
+    tf_store_presence presence = hub->store.table->read(hub->store.ctx, channel->number, cursor->next - 1, &stored);
+    if (presence != TF_STORE_HERE) {
+        return presence == TF_STORE_LATER ? TF_STORE_SEQ_LATER : 1;
+    }
+    bool is_older = stored.epoch != channel->epoch && stored.timestamp_ms <= cursor->moved_ms;
+    return stored.epoch == cursor->epoch || is_older ? cursor->next : 1;
+}
+
 uint64_t tf_hub_carry_cursor(const tf_port_call *call, tf_slice name)
 {
     const tf_store *store = &call->hub->store;
     const tf_channel *channel = call->channel;
+    const tf_store_channel stored = {.number = channel->number, .epoch = channel->epoch, .head = channel->head};
     tf_store_cursor cursor;
-    tf_stored stored;
     if (name.len == 0 ||
         store->table->cursor_find(store->ctx, channel->number, &call->port->config.id, name, &cursor) != TF_OK ||
-        cursor.epoch == channel->epoch || cursor.next < 2 || cursor.next - 1 > channel->head) {
+        cursor.epoch == channel->epoch) {
         return 1;
     }
-    tf_store_presence presence = read_at(call, cursor.next - 1, &stored);
-    if (presence != TF_STORE_HERE) {
-        return presence == TF_STORE_LATER ? TF_STORE_SEQ_LATER : 1;
-    }
-    bool is_older = stored.epoch != channel->epoch && stored.timestamp_ms <= cursor.moved_ms;
-    return stored.epoch == cursor.epoch || is_older ? cursor.next : 1;
+    return tf_hub_carried_position(call->hub, &stored, &cursor);
 }
 
 /* Trimmed and damaged messages count as old ones. */

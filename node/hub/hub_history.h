@@ -15,5 +15,7 @@ typedef struct tf_history_search {
 /* Returns the seq from which messages may differ from those of the reader's epoch: 1 if the channel was replaced.
  * TF_STORE_SEQ_LATER: the store is reading; call it again. */
 uint64_t tf_hub_find_fork(const tf_hub *hub, const tf_channel *channel, tf_history_search *search);
+/* Where a cursor of an earlier epoch continues: at its position, at 1, or TF_STORE_SEQ_LATER. */
+uint64_t tf_hub_carried_position(const tf_hub *hub, const tf_store_channel *channel, const tf_store_cursor *cursor);
 
 #endif

@@ -6,6 +6,7 @@
 #include "node/base/keep.h"
 #include "node/base/pattern.h"
 #include "node/hub/hub_cursor.h"
+#include "node/hub/hub_history.h"
 #include "node/hub/hub_table.h"
 #include "node/mqtt/front.h"
 #include "node/relay/release.h"
@@ -54,13 +55,22 @@ static bool find_cursor(const tf_rewind *r, const tf_store_channel *channel, tf_
                                      out) == TF_OK;
 }
 
-/* Without a cursor in this numbering, the reader gets the whole channel in any case. */
+/* A cursor from before a restore keeps its epoch, so that its subscriber is still told of the restore. */
 static tf_err move_cursor(tf_rewind *r, const tf_store_channel *channel, uint64_t seq)
 {
     tf_store_cursor cursor;
-    if (!find_cursor(r, channel, &cursor) || cursor.epoch != channel->epoch || cursor.next <= seq) {
+    if (!find_cursor(r, channel, &cursor) || cursor.next <= seq) {
         return TF_OK;
     }
+    const uint64_t next =
+        cursor.epoch == channel->epoch ? cursor.next : tf_hub_carried_position(r->view.hub, channel, &cursor);
+    if (next == TF_STORE_SEQ_LATER) {
+        return TF_ERR_AGAIN;
+    }
+    if (next <= seq) {
+        return TF_OK;
+    }
+    cursor.name = tf_slice_str(r->job.name); /* a read may invalidate the store's copy */
     if (tf_hub_cursor_is_running(r->view.hub, channel->name, &cursor)) {
         return TF_ERR_CLOSED;
     }

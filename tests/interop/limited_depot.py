@@ -2,6 +2,7 @@
 import contextlib
 import json
 import shlex
+import shutil
 import socket
 import sqlite3
 import threading
@@ -81,6 +82,20 @@ class Depot(Fleet):
             self.depot = self.far
         else:
             self.depot.start()
+
+    def restore(self):
+        """From a backup of the present state. On PostgreSQL, this is the manual's step after a restore."""
+        for node in self.relays:
+            node.relay.kill()
+        if self.server:
+            self.server.sql("UPDATE twofold.channel SET epoch = twofold.random_epoch(), changed = pg_current_xact_id()")
+        else:
+            data, backup = self.world.path(self.depot.data), self.world.path("backup")
+            self.world.twofold("backup", "--data", data, backup).ends(lib.OK)
+            shutil.rmtree(data + "/store")
+            self.world.twofold("restore", "--data", data, backup).ends(lib.OK)
+        for node in self.relays:
+            node.start()
 
     def run_last_release(self, node):
         """In place of a node that has stopped."""

@@ -426,6 +426,23 @@ def rewinds_outlast_a_kill_and_the_last_release_follows_them(world, server):
 
 
 @case(DISK, POSTGRES)
+def rewind_follows_a_restore(world, server):
+    depot, _, car = fleet_of(world, server)
+    depot.send(car, 3)
+    depot.wait_stored()
+    date = date_after_stored(depot)
+    depot.send(car, 3)
+    readers = [(pattern, f"{kind}{first}", start, first) for start, first in (("first", 0), (date, 3))
+               for kind, pattern in (("single", "fleet/data"), ("pattern", "fleet/*"))]
+    for pattern, name, _, _ in readers:
+        depot.read(pattern, name, 5)
+    depot.restore()
+    for pattern, name, start, first in readers:
+        assert json.loads(depot.rewind(pattern, name, "--json", start=start).succeeds())["messages"] == 5 - first
+        assert depot.read(pattern, name, 6 - first) == list(range(first, 6))
+
+
+@case(DISK, POSTGRES)
 def running_cursor_does_not_undo_a_rewind(world, server):
     depot, _, car = fleet_of(world, server)
     sub = depot.subscriber("fleet/data", "billing")
