@@ -4,6 +4,7 @@
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/pattern_cursor.h"
+#include "node/hub/reader_scope.h"
 
 #define PAGE 256u /* channels of one step */
 #define POLL (2 * TF_MS)
@@ -97,6 +98,9 @@ static void move_cursor(tf_handover *handover, const tf_store_channel *stored, c
                         bool is_full)
 {
     if (is_copied(handover, cursor)) {
+        if (!is_full) {
+            tf_reader_scope_hand_over(handover->hub, stored, cursor, &handover->to);
+        }
         queue(handover, stored, cursor, &handover->from, 0);
     } else if (!is_full) {
         queue(handover, stored, cursor, &handover->to, cursor->next);

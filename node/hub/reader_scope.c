@@ -98,6 +98,14 @@ void tf_reader_scope_note_deletion(tf_hub *hub, const tf_pending *deletion)
     }
 }
 
+void tf_reader_scope_hand_over(tf_hub *hub, const tf_store_channel *channel, const tf_store_cursor *cursor,
+                               const tf_node_id *to)
+{
+    if (is_marked(hub, channel->number, cursor)) {
+        set_mark(hub, channel, &(tf_store_cursor){.owner = *to, .name = cursor->name}, true);
+    }
+}
+
 bool tf_reader_scope_find_pattern(tf_hub *hub, const tf_store_channel *channel, const tf_store_cursor *cursor,
                                   tf_store_cursor *out)
 {

@@ -13,6 +13,9 @@
 void tf_reader_scope_note_subscribe(const tf_port_call *call, const tf_args_subscribe *args);
 /* Call it when the deletion of a cursor is committed. */
 void tf_reader_scope_note_deletion(tf_hub *hub, const tf_pending *deletion);
+/* Call it before a cursor moves to the key `to`. If the old key read the channel singly, the new one does too. */
+void tf_reader_scope_hand_over(tf_hub *hub, const tf_store_channel *channel, const tf_store_cursor *cursor,
+                               const tf_node_id *to);
 
 /* Finds the newest pattern through which the reader uses a channel's cursor. False: it reads the channel singly. */
 bool tf_reader_scope_find_pattern(tf_hub *hub, const tf_store_channel *channel, const tf_store_cursor *cursor,
