@@ -76,6 +76,7 @@ typedef struct tf_channel {
     size_t cursor_rewinds;   /* likewise */
     const struct tf_pending *bridge_move; /* hub_cursor.c: the furthest uncommitted cursor of a bridge, or NULL */
     tf_time evict_at;   /* hub_cursor.c: no search for the cursors of removed peers before then */
+    uint64_t takeover_round; /* hub_cursor.c: the last search for takeovers that looked at it */
     size_t name_len;
     uint8_t name[TF_CHANNEL_NAME_MAX];
 } tf_channel;

@@ -83,6 +83,22 @@ tf_store_cursor tf_reader_mark_encode(tf_reader_mark mark, uint8_t name[TF_CURSO
     return (tf_store_cursor){.name = tf_cursor_name_mark(mark.reader_hash, name), .next = mark.is_set ? 1 : 0};
 }
 
+tf_store_cursor tf_active_subscriber_encode(tf_active_subscriber active, uint8_t name[TF_CURSOR_NAME_MAX])
+{
+    return (tf_store_cursor){.name = tf_cursor_name_active(active.reader_hash, name),
+                             .epoch = active.process,
+                             .next = active.turn,
+                             .moved_ms = (int64_t)active.replaced};
+}
+
+tf_active_subscriber tf_active_subscriber_decode(uint64_t reader_hash, const tf_store_cursor *cursor)
+{
+    return (tf_active_subscriber){.reader_hash = reader_hash,
+                                  .process = cursor->epoch,
+                                  .replaced = (uint64_t)cursor->moved_ms,
+                                  .turn = cursor->next};
+}
+
 /* -- notes --------------------------------------------------------------------------------------------------------- */
 
 tf_store_cursor tf_first_contact_encode(int64_t time_ms)

@@ -73,6 +73,18 @@ typedef struct tf_reader_mark {
 /* The cursor points into `name`. */
 tf_store_cursor tf_reader_mark_encode(tf_reader_mark mark, uint8_t name[TF_CURSOR_NAME_MAX]);
 
+/* The process that last subscribed with a reader's cursor in a shared store. */
+typedef struct tf_active_subscriber {
+    uint64_t reader_hash;
+    uint64_t process;
+    uint64_t replaced; /* the process before it, or 0 */
+    uint64_t turn;     /* counts the processes; 0 deletes the cursor */
+} tf_active_subscriber;
+
+/* The cursor points into `name`. */
+tf_store_cursor tf_active_subscriber_encode(tf_active_subscriber active, uint8_t name[TF_CURSOR_NAME_MAX]);
+tf_active_subscriber tf_active_subscriber_decode(uint64_t reader_hash, const tf_store_cursor *cursor);
+
 /* -- notes for tf_hub_note_add ------------------------------------------------------------------------------------- */
 
 /* The time at which a pull first reached its peer. */

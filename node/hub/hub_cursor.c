@@ -10,6 +10,7 @@
 #include "node/hub/hub_retention.h"
 #include "node/hub/pull_gaps.h"
 #include "node/hub/readers.h"
+#include "node/hub/takeover.h"
 
 #define EVICTIONS_MAX 1024u /* of one search: one group of the store */
 #define CURSORS_PER_PAUSE 16384u /* a second between searches for each so many keeps them below 1% of the time */
@@ -26,6 +27,8 @@ struct tf_durable {
     int64_t moved_ms;   /* of that position, in a shared store */
     tf_pending *gathered;   /* sets it to `next`, not with the store yet */
     tf_pending *committing; /* with the store */
+    tf_pending *takeover;   /* stores `active` */
+    tf_active_subscriber active;
     struct tf_subscription *subscription;
     tf_pull_gaps *gaps;
     uint64_t skipped_from; /* this and the next: its latest gaps that have no message between them */
@@ -106,9 +109,13 @@ static size_t limit_of(const tf_hub *hub)
     return of_store < hub->config.max_cursors ? of_store : hub->config.max_cursors;
 }
 
+/* The hidden cursors come first, and count only against the store's limit. */
 static bool is_full(const tf_hub *hub, const tf_channel *channel)
 {
-    return count_stored(hub, channel->number) + channel->new_cursors >= limit_of(hub);
+    const tf_node_id lowest_key = {.bytes[TF_NODE_ID_LEN - 1] = 1};
+    const size_t hidden = tf_store_seek_cursors(&hub->store, channel->number, &lowest_key);
+    const size_t all = count_stored(hub, channel->number) + channel->new_cursors;
+    return all >= tf_store_cursor_limit(&hub->store) || all - hidden >= hub->config.max_cursors;
 }
 
 tf_err tf_hub_refuse_cursor(const tf_port_call *call)
@@ -261,7 +268,8 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
 
 void tf_hub_durable_release(tf_hub *hub, tf_durable *durable)
 {
-    if (durable->subscription == NULL && durable->gathered == NULL && durable->committing == NULL) {
+    if (durable->subscription == NULL && durable->gathered == NULL && durable->committing == NULL &&
+        durable->takeover == NULL) {
         set_new(durable, false);
         tf_chain_remove(&hub->durables, hash_of(hub, durable->channel, &durable->owner), &durable->same_owner);
         tf_list_remove(&durable->in_channel);
@@ -318,6 +326,76 @@ void tf_hub_durable_rewind(tf_durable *durable)
 {
     durable->next = durable->committed = 0;
     durable->skipped_from = durable->skipped_to = 0;
+}
+
+/* -- takeovers ----------------------------------------------------------------------------------------------------- */
+
+/* After a takeover, or a rewind that the subscriber would undo with its next confirmation. This may free the durable. */
+static void end_subscription(tf_durable *durable)
+{
+    tf_hub_subscription_over(durable->subscription, tf_slice_str("taken_over"));
+}
+
+tf_pending *tf_hub_durable_take_over(const tf_port_call *call, tf_durable *durable)
+{
+    tf_pending *earlier = durable->takeover;
+    tf_pending *change = tf_takeover_begin(call, tf_hub_durable_state(durable).name, &durable->active, earlier != NULL);
+    if (change != NULL) {
+        if (earlier != NULL) {
+            earlier->durable = NULL;
+        }
+        change->is_takeover = true;
+        change->durable = durable;
+        durable->takeover = change;
+    }
+    return durable->takeover;
+}
+
+/* While its own record is pending, that may still come last. */
+static bool was_taken_over(tf_durable *durable)
+{
+    return durable->subscription != NULL && durable->takeover == NULL &&
+           tf_takeover_check(tf_subscription_outlet(durable->subscription)->port, durable->channel->number,
+                             tf_hub_durable_state(durable).name, &durable->active);
+}
+
+static void finish_takeover(tf_hub *hub, tf_durable *durable, bool is_committed)
+{
+    durable->takeover = NULL;
+    if (!is_committed) {
+        durable->active.process = 0;
+    }
+    if (was_taken_over(durable)) {
+        end_subscription(durable);
+    } else {
+        tf_hub_durable_release(hub, durable);
+    }
+}
+
+static void end_taken_over(tf_channel *channel)
+{
+    for (tf_list_node *node = channel->durables.head.next; node != &channel->durables.head;) {
+        tf_durable *durable = TF_CONTAINER(node, tf_durable, in_channel);
+        node = node->next;
+        if (was_taken_over(durable)) {
+            end_subscription(durable);
+        }
+    }
+}
+
+void tf_hub_durables_follow(tf_hub *hub)
+{
+    if (hub->sharing == NULL || hub->sharing->changed_hidden_next == NULL) {
+        return;
+    }
+    hub->takeover_round++;
+    for (tf_slice name; hub->sharing->changed_hidden_next(hub->store.ctx, &name);) {
+        tf_channel *channel = tf_channels_find(&hub->channels, name);
+        if (channel != NULL && channel->takeover_round != hub->takeover_round) {
+            channel->takeover_round = hub->takeover_round;
+            end_taken_over(channel);
+        }
+    }
 }
 
 /* -- ops ----------------------------------------------------------------------------------------------------------- */
@@ -394,7 +472,7 @@ tf_pending *tf_hub_durable_begin(tf_hub *hub, tf_durable *durable, uint64_t next
 
 void tf_hub_cursor_goes(tf_pending *pending)
 {
-    if (pending->durable != NULL) {
+    if (pending->durable != NULL && !pending->is_takeover) {
         pending->durable->gathered = NULL;
         pending->durable->committing = pending;
     }
@@ -416,6 +494,10 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
     if (durable == NULL) {
         return;
     }
+    if (pending->is_takeover) {
+        finish_takeover(hub, durable, pending->done);
+        return;
+    }
     if (durable->gathered == pending) {
         durable->gathered = NULL;
     }
@@ -435,12 +517,6 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
 }
 
 /* -- methods ------------------------------------------------------------------------------------------------------- */
-
-/* Its subscriber would undo a rewind with its next confirmation. This may free the durable. */
-static void end_subscription(tf_durable *durable)
-{
-    tf_hub_subscription_over(durable->subscription, tf_slice_str("taken_over"));
-}
 
 tf_err tf_hub_durable_confirm(const tf_port_call *call, tf_durable *durable, uint64_t next)
 {

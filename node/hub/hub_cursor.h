@@ -42,6 +42,11 @@ void tf_hub_durable_rewind(tf_durable *durable);
 void tf_hub_durable_release(tf_hub *hub, tf_durable *durable);
 /* Forgets the positions in memory, which belong to an earlier epoch. */
 void tf_hub_durables_reset(tf_hub *hub, tf_channel *channel);
+/* Tells the other hubs of a shared store that the caller now has the cursor. Returns the change that does so, or NULL if
+ * there is none to wait for. */
+tf_pending *tf_hub_durable_take_over(const tf_port_call *call, tf_durable *durable);
+/* Call it after each event of the store. It ends the subscriptions that were taken over at another hub. */
+void tf_hub_durables_follow(tf_hub *hub);
 /* Where it begins is its position, if it has none yet. NULL: no memory. Else the op with which that becomes durable. */
 tf_pending *tf_hub_durable_begin(tf_hub *hub, tf_durable *durable, uint64_t next);
 /* Queues a change that stores the cursor as given, or deletes it if `next` is 0. Unless `call` is NULL, the commit answers

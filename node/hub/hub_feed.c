@@ -16,6 +16,7 @@
 #include "node/hub/pull_cursor.h"
 #include "node/hub/reader_scope.h"
 #include "node/hub/readers.h"
+#include "node/hub/takeover.h"
 
 #define FEED_TURN 16u /* messages or runs for one subscription before the next one's turn */
 #define SKIPS_MAX 64u /* expired messages that one call of feed_next passes over */
@@ -924,10 +925,9 @@ static tf_err answer(tf_subscription *subscription, tf_local promise)
     return TF_OK;
 }
 
-/* A position that the next start of this node would not know is none (P2): the answer waits until the store has it. */
-static tf_err begin_when_durable(const tf_port_call *call, tf_subscription *subscription)
+/* The answer waits for the commit of that change. NULL: there was no memory for it. */
+static tf_err begin_after(const tf_port_call *call, tf_subscription *subscription, tf_pending *pending)
 {
-    tf_pending *pending = tf_hub_durable_begin(call->hub, subscription->durable, subscription->start.next);
     tf_err err = pending == NULL ? TF_ERR_NOMEM : tf_hub_wait(call->port, pending, call->promise, NULL);
     if (err != TF_OK) {
         tf_hub_unsubscribe(subscription);
@@ -994,7 +994,23 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
     if (!subscription->asked_other_epoch) { /* the answer implies this gap */
         note_missed(subscription, subscription->asked_next, start->next);
     }
-    return is_new ? begin_when_durable(call, subscription) : answer(subscription, call->promise);
+    tf_pending *takeover = tf_hub_durable_take_over(call, durable);
+    if (is_new) { /* a position that the next start of this node would not know is none (P2) */
+        return begin_after(call, subscription, tf_hub_durable_begin(call->hub, durable, start->next));
+    }
+    const bool waits = takeover != NULL && tf_port_may_wait(call->port);
+    return waits ? begin_after(call, subscription, takeover) : answer(subscription, call->promise);
+}
+
+static tf_err begin_taken_over(const tf_port_call *call, const tf_args_subscribe *args,
+                               const tf_result_subscribe *start)
+{
+    tf_subscription *subscription = make(call, args, start);
+    if (subscription == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    subscription->over = tf_slice_str("taken_over");
+    return answer(subscription, call->promise);
 }
 
 /* The subscriber's position cannot be checked until the mirror has reached it. */
@@ -1056,7 +1072,8 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
         tf_hub_notify(call, "history_changed", tf_slice_str("a subscriber saw messages that this store does not have"));
     }
     if (args.durable.len > 0) {
-        return begin_durable(call, &args, carried, &start);
+        return tf_takeover_rejects(call, &args) ? begin_taken_over(call, &args, &start)
+                                                : begin_durable(call, &args, carried, &start);
     }
     tf_subscription *subscription = make(call, &args, &start);
     return subscription == NULL ? TF_ERR_NOMEM : answer(subscription, call->promise);

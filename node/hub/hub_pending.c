@@ -381,6 +381,13 @@ static void tell(const tf_hub *hub, tf_waiter *waiter, tf_refusal refusal)
     if (port == NULL || tf_port_has_failed(port)) {
         return;
     }
+    if (pending->is_takeover && refusal == TF_REFUSAL_STORE_FULL && waiter->subscription != NULL) {
+        const tf_err err = tf_hub_subscription_begin(waiter); /* a full store must still be read */
+        if (err != TF_OK) {
+            tf_port_fail(port, err);
+        }
+        return;
+    }
     tf_slice client_id = is_send ? tf_hub_pending_client_id(pending) : (tf_slice){NULL, 0};
     tf_port_call call = {.hub = port->hub, .port = port, .channel = pending->channel, .promise = waiter->promise};
     tf_err err = refusal == TF_REFUSAL_FORBIDDEN && pending->if_new == refusal

@@ -37,6 +37,7 @@ typedef struct tf_pending {
     bool is_awaited;    /* by a queued request */
     bool is_deferred;   /* APPEND: see hub_defer.h */
     bool is_rewind;     /* CURSOR: see tf_hub_cursor_rewind */
+    bool is_takeover;   /* CURSOR: see takeover.h; it sets no position of `durable` */
     bool is_mirror;     /* CREATE */
     bool is_behind;     /* APPEND to a shared store: subscribers get it from the store, or have it already */
     tf_refusal if_new;  /* see tf_store_op */

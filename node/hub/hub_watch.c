@@ -242,6 +242,7 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
         report_if_unreadable(call->port, args.pattern);
     }
     if (begins_listing && args.durable.len > 0 && call->hub->has_store) {
+        call->port->successor = 0; /* a new pattern subscription takes over in turn */
         note_durable_watch(call->port, &args);
         return tf_hub_request_synced(call, &(tf_hub_request){.attempt = watch_once_saved, .watch = args});
     }

@@ -16,11 +16,6 @@ static uint64_t mix(uint64_t hash, tf_slice text)
     return XXH3_64bits_withSeed(text.data, text.len, hash);
 }
 
-static uint64_t hash_of(const tf_node_id *owner, tf_slice name)
-{
-    return mix(mix(0, tf_slice_of(owner->bytes, TF_NODE_ID_LEN)), name);
-}
-
 /* Iterates over the reader's patterns that match the channel. *position starts at 0. */
 static bool next_pattern(tf_hub *hub, const tf_store_cursor *reader, tf_slice channel, size_t *position,
                          tf_store_cursor *out)
@@ -37,7 +32,7 @@ static bool next_pattern(tf_hub *hub, const tf_store_cursor *reader, tf_slice ch
 
 static tf_store_cursor mark_of(const tf_store_cursor *reader, bool is_set, uint8_t name[TF_CURSOR_NAME_MAX])
 {
-    const tf_reader_mark mark = {.reader_hash = hash_of(&reader->owner, reader->name), .is_set = is_set};
+    const tf_reader_mark mark = {.reader_hash = tf_reader_hash(&reader->owner, reader->name), .is_set = is_set};
     return tf_reader_mark_encode(mark, name);
 }
 
@@ -171,7 +166,7 @@ bool tf_reader_scope_is_barred(const tf_hub *hub, const tf_node_id *owner, tf_sl
 static bool has_lost_right(const tf_hub *hub, tf_map *memo, const tf_store_cursor *pattern, tf_slice channel)
 {
     const tf_slice rule = tf_hub_rights_pattern(hub->rights, channel);
-    const uint64_t key = mix(hash_of(&pattern->owner, pattern->name), rule);
+    const uint64_t key = mix(tf_reader_hash(&pattern->owner, pattern->name), rule);
     uint64_t known = 0;
     if (tf_map_get(memo, key, &known)) {
         return known != 0;
@@ -189,7 +184,7 @@ static bool has_lost_right(const tf_hub *hub, tf_map *memo, const tf_store_curso
 /* Workers have no channel in common. A key without any channel could also be a second backend that hangs. */
 static bool divides_with(const tf_hub *hub, tf_map *memo, const tf_store_cursor *pattern, const tf_node_id *other)
 {
-    const uint64_t key = mix(hash_of(&pattern->owner, pattern->name), tf_slice_of(other->bytes, TF_NODE_ID_LEN));
+    const uint64_t key = mix(tf_reader_hash(&pattern->owner, pattern->name), tf_slice_of(other->bytes, TF_NODE_ID_LEN));
     uint64_t known = 0;
     if (tf_map_get(memo, key, &known)) {
         return known != 0;

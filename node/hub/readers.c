@@ -15,8 +15,6 @@
 #define TARGET_LEN (1 + TARGET_DIGITS) /* with its colon */
 #define TIME_PREFIX "time:"
 #define TIME_PREFIX_LEN (sizeof(TIME_PREFIX) - 1)
-#define MARK_PREFIX "named:"
-#define MARK_PREFIX_LEN (sizeof(MARK_PREFIX) - 1)
 
 _Static_assert(PREFIX_LEN + TF_PEER_NAME_MAX + TARGET_LEN <= TF_CURSOR_NAME_MAX, "every section's name must fit");
 
@@ -96,11 +94,26 @@ tf_slice tf_cursor_name_time(uint64_t seq, uint8_t out[TF_CURSOR_NAME_MAX])
     return tf_slice_of(out, TIME_PREFIX_LEN + tf_decimal(seq, out + TIME_PREFIX_LEN));
 }
 
+uint64_t tf_reader_hash(const tf_node_id *owner, tf_slice name)
+{
+    return XXH3_64bits_withSeed(name.data, name.len, XXH3_64bits(owner->bytes, TF_NODE_ID_LEN));
+}
+
+static tf_slice name_with_hash(tf_slice prefix, uint64_t hash, uint8_t out[TF_CURSOR_NAME_MAX])
+{
+    memcpy(out, prefix.data, prefix.len);
+    tf_hex16(hash, out + prefix.len);
+    return tf_slice_of(out, prefix.len + 16);
+}
+
 tf_slice tf_cursor_name_mark(uint64_t reader_hash, uint8_t out[TF_CURSOR_NAME_MAX])
 {
-    memcpy(out, MARK_PREFIX, MARK_PREFIX_LEN);
-    tf_hex16(reader_hash, out + MARK_PREFIX_LEN);
-    return tf_slice_of(out, MARK_PREFIX_LEN + 16);
+    return name_with_hash(tf_slice_str("named:"), reader_hash, out);
+}
+
+tf_slice tf_cursor_name_active(uint64_t reader_hash, uint8_t out[TF_CURSOR_NAME_MAX])
+{
+    return name_with_hash(tf_slice_str("active:"), reader_hash, out);
 }
 
 uint64_t tf_cursor_time_seq(tf_slice name)

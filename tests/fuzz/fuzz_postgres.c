@@ -44,6 +44,9 @@ static void check_replica(tf_slice in)
         while (err == TF_OK && tf_pg_replica_changed_next(&replica, &name, &is_new)) {
             TF_ASSERT(tf_channel_name_is_valid(name) || tf_table_name_is_valid(name));
         }
+        while (err == TF_OK && tf_pg_replica_changed_hidden_next(&replica, &name)) {
+            TF_ASSERT(tf_channel_name_is_valid(name) || tf_table_name_is_valid(name));
+        }
         for (const tf_catalog_channel *c; (c = tf_numbered_next(&replica.catalog.channels, &number)) != NULL;) {
             TF_ASSERT(c->state.first >= 1 && c->state.first <= c->state.head + 1);
             messages += c->is_table ? 0 : c->state.head + 1 - c->state.first;

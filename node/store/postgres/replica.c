@@ -181,6 +181,7 @@ tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all)
     replica->changes = *result;
     *result = NULL;
     replica->reported = 1;
+    replica->searched = 1;
     replica->clock_ms = head.state.timestamp_ms;
     replica->clock_at = tf_edge_now();
     replica->has_garbage = head.flags != 0;
@@ -217,4 +218,18 @@ bool tf_pg_replica_changed_next(tf_pg_replica *replica, tf_slice *name, bool *is
     *name = old->state.name;
     *is_new = false;
     return true;
+}
+
+bool tf_pg_replica_changed_hidden_next(tf_pg_replica *replica, tf_slice *name)
+{
+    while (replica->searched < PQntuples(replica->changes)) {
+        const change c = change_at(replica->changes, replica->searched++);
+        const bool is_hidden = c.part == PART_CURSOR && tf_node_id_eq(&c.owner, &(tf_node_id){{0}});
+        const tf_catalog_channel *channel = is_hidden ? tf_catalog_by_number(&replica->catalog, c.state.number) : NULL;
+        if (channel != NULL) {
+            *name = channel->state.name;
+            return true;
+        }
+    }
+    return false;
 }

@@ -32,6 +32,7 @@ typedef struct tf_pg_replica {
     uint64_t replaced_number; /* the last of these */
     PGresult *changes;        /* the last ones */
     int reported;             /* rows of them */
+    int searched;             /* likewise, for hidden cursors */
     uint64_t known_number;    /* the highest before them */
     uint64_t bytes;           /* of all kept messages */
     int64_t clock_ms;         /* of the database at the last changes, */
@@ -55,5 +56,6 @@ TF_MUST_CHECK tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **resu
 uint64_t tf_pg_replica_changed_number(const tf_pg_replica *replica, int index);
 /* As in tf_store_sharing. */
 bool tf_pg_replica_changed_next(tf_pg_replica *replica, tf_slice *name, bool *is_new);
+bool tf_pg_replica_changed_hidden_next(tf_pg_replica *replica, tf_slice *name);
 
 #endif
