@@ -179,8 +179,7 @@ impl Publish {
 impl Subscribe {
     /// Makes the relay keep the position, under this name and the connection's key. The start then
     /// applies only the first time, and its default is `start_first`.
-    pub fn durable(mut self, name: impl AsRef<str>) -> Self {
-        self.settings.set_default("start", "first"); // libtwofold 0.8 has another default
+    pub fn durable(self, name: impl AsRef<str>) -> Self {
         self.option("durable", name.as_ref())
     }
 

@@ -240,7 +240,10 @@ impl Listener for Subscriber {
 
 impl Relay {
     /// Subscribes to a channel, or to a pattern such as `car/*`.
-    pub fn subscribe(&self, name: &str, options: Subscribe) -> Pending<Subscription> {
+    pub fn subscribe(&self, name: &str, mut options: Subscribe) -> Pending<Subscription> {
+        if options.settings.has("durable") {
+            options.settings.set_default("start", "first"); // libtwofold 0.8 has another default
+        }
         let client = self.client();
         let (resolver, subscription) = pending();
         let feed = Arc::new(Feed {
