@@ -204,6 +204,7 @@ def keys_of_deleted_messages_count(world, server):
     depot.depot.start()
     depot.operate("channel", "trim", depot.depot.uri, "all", "--before", "5001")
     assert depot.info("all")["keys"] == 5000
+    assert server is None or depot.info("all")["key_bytes"] == 5000 * 320
     lib.until(lambda: free() == 16 * MIB - depot.info("all")["key_bytes"])
     depot.operate("channel", "forget-keys", depot.depot.uri, "all")
     lib.until(free, lambda left: left > 16 * MIB - 1000)
