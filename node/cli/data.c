@@ -57,10 +57,14 @@ static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
     if (s->url != NULL) {
         memcpy(s->url, config->store.url, TF_CONFIG_URL_MAX);
     }
-    tf_config_free(config);
+    if (s->config != NULL) {
+        *s->config = config;
+    } else {
+        tf_config_free(config);
+    }
     if (in_database && s->url == NULL) {
-        tf_complain(s->command, "%s sets kind = postgres in [store]; use the tools of PostgreSQL, such as pg_dump",
-                    s->config_path);
+        tf_complain(s->command, "%s sets kind = postgres in [store]; use the tools of PostgreSQL, such as pg_dump%s",
+                    s->config_path, s->config != NULL ? ", and copy the relay's key and secrets yourself" : "");
         return TF_EXIT_NEGATIVE;
     }
     if (in_memory) {

@@ -69,6 +69,13 @@ void tf_cli_note_owner(tf_cli_store *s, bool creating)
     }
 }
 
+void tf_cli_give_file(const tf_cli_store *s, const char *path)
+{
+    if (s->uid != 0) {
+        give_file(s, AT_FDCWD, path);
+    }
+}
+
 void tf_cli_restore_owner(const tf_cli_store *s, bool with_store)
 {
     char path[sizeof(s->path)];

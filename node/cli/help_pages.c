@@ -304,13 +304,14 @@ const tf_help_page tf_help_pages[] = {
     },
     {
         .command = "backup",
-        .text = NAMES_THE_RELAY,
+        .text = "A backup contains the relay's key and secrets, so guard it like them. Use -c FILE if the\n"
+                "configuration names their files.\n" NAMES_THE_RELAY,
         .example = "twofold backup monday\n",
     },
     {
         .command = "restore",
-        .text = "The data directory must not have a store yet. A backup lacks the relay's key, so keep a copy of the\n"
-                "file `key` from the data directory too.\n",
+        .text = "The data directory must not have a store yet. The backup's key and secrets are restored too, but\n"
+                "never replace existing ones. Use -c FILE if the configuration names their files.\n",
         .example = "twofold backup tuesday\n"
                    "twofold restore tuesday --data restored\n",
     },

@@ -50,9 +50,8 @@ static json_t *open_invitations(const tf_rows *rows)
     return list;
 }
 
-void tf_restored_fleet_read(void *ctx, tf_db *db)
+void tf_restored_fleet_read(json_t **out, tf_db *db)
 {
-    json_t **out = ctx;
     tf_store_channel channel;
     tf_table *table = NULL;
     uint64_t position = 0;

@@ -6,8 +6,8 @@
 
 #include "node/store/tools/backup.h"
 
-/* For tf_backup_config.inspect. If the store has a registry, it sets the json_t * at `ctx` to a new report. */
-void tf_restored_fleet_read(void *ctx, tf_db *db);
+/* If the store has a registry, it sets *out to a new report. */
+void tf_restored_fleet_read(json_t **out, tf_db *db);
 void tf_restored_fleet_print(const json_t *fleet);
 
 #endif

@@ -7,7 +7,7 @@
 
 #include "node/sys/secret_file.h"
 
-/* `twofold backup` copies these two, and no others. */
+/* `twofold backup` copies these two and the secrets, and no others. */
 #define TF_STORE_FOLDER "store"           /* node/store/disk */
 #define TF_KEY_HISTORY_FILE "key-history" /* node/relay/key_history.c */
 

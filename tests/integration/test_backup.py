@@ -2,13 +2,16 @@
 rest is saved."""
 import json
 import os
+import shutil
 import signal
 import sqlite3
 import stat
 import threading
+from pathlib import Path
 
 import lib
 from lib import BAD_CONFIG, NEGATIVE, OK, USAGE
+from push_site import Relay, Site
 
 DAMAGED = 7
 
@@ -135,17 +138,94 @@ def test_backup_of_what_is_stopped_or_was_killed(world):
     relay.kill()
     assert json.loads(backup(world, to="two").succeeds())["messages"] == 302
     folder = world.path("two")
-    assert sorted(os.listdir(folder)) == ["manifest", "store.db"]
+    assert sorted(os.listdir(folder)) == ["key", "manifest", "store.db"]
     assert stat.S_IMODE(os.stat(folder).st_mode) == 0o700
     assert {stat.S_IMODE(os.stat(os.path.join(folder, name)).st_mode) for name in os.listdir(folder)} == {0o600}
     restore(world, source="two").succeeds()
     assert stored(world, world.relay(data="fresh"), "alpha", 301)[-1]["body"] == "late"
 
 
-def test_backup_names_the_secrets_that_it_leaves_out(world):
+def files_in(world, folder):
+    """The contents of its secrets, whose mode must be 0600."""
+    paths = [path for path in Path(world.path(folder)).iterdir()
+             if path.is_file() and path.name not in ("manifest", "store.db", "token.issuer", "store.node-ids")]
+    assert all(stat.S_IMODE(path.stat().st_mode) == 0o600 for path in paths)
+    return {path.name: path.read_bytes() for path in paths}
+
+
+def test_fleet_returns_to_a_depot_of_which_only_the_backup_is_left(world):
+    site = Site(world)
+    depot, car = site.depot, site.vehicle()
+    late = site.vehicle_config("car2")
+    car.push(1, 5)
+    site.back_up("copy")
+    car.push(6, 8)
+    depot.program.kill()
+    shutil.rmtree(world.path("depot"))
+    restore(world, data="depot").succeeds()
+    depot.start()
+    car.put(9, 10)
+    depot.holds((1, 10))
+    Relay(world, "car2", late).put(1, 2)
+    depot.holds((1, 2), channel="cars/car2/gps")
+
+
+def test_secrets_are_restored_but_never_replaced(world):
     world.relay("--websocket", "127.0.0.1:0")
-    assert json.loads(backup(world).succeeds())["secrets_left_out"] == ["key", "token.secret"]
-    assert b"the secret file token.secret" in world.twofold("backup", "--data", "relay", "second").succeeds()
+    os.chmod(world.write("relay/admin.token", "an admin's token\n"), 0o600)
+    originals = files_in(world, "relay")
+    assert json.loads(backup(world).succeeds())["secrets"] == ["key", "admin.token", "token.secret"]
+    assert files_in(world, "copy") == originals
+    assert len(restore(world).succeeds().splitlines()) == 1
+    assert files_in(world, "fresh") == originals
+
+    shutil.rmtree(world.path("fresh/store"))
+    os.remove(world.path("fresh/admin.token"))
+    shutil.copy(world.key("other"), world.path("fresh/key"))
+    kept = files_in(world, "fresh")
+    told = json.loads(restore(world, "--json").succeeds())
+    assert told["secrets"] == ["admin.token"] and files_in(world, "fresh") == {**originals, **kept}
+    [warning] = told["warnings"]
+    assert "fresh/key, which differs" in warning["message"] and "refuse the relay" in warning["message"]
+
+
+def test_secrets_outside_the_data_directory_follow_the_configuration(world):
+    os.mkdir(world.path("etc"))
+    shutil.copy(world.key("old"), world.path("etc/old"))
+    os.chmod(world.write("etc/verifies", "x" * 32 + "\n"), 0o600)
+    etc = world.path("etc")
+    config = world.write("relay.conf", f"[node]\nkey = {etc}/own\nprevious_key = {etc}/old\n"
+                         f"[admin]\ntoken_file = {etc}/admin\n"
+                         f"[gateway]\ntoken_secret = {etc}/signs\ntoken_secret = {etc}/verifies\n")
+    stop(world.relay("-c", config, "--websocket", "127.0.0.1:0"))
+    os.chmod(world.write("etc/admin", "an admin's token\n"), 0o600)
+    originals = files_in(world, "etc")
+    assert len(originals) == 5
+    assert "add -c FILE" in json.loads(backup(world, to="keyless").succeeds())["warnings"][0]["message"]
+    assert json.loads(backup(world, "-c", config).succeeds())["warnings"] == []
+    shutil.rmtree(etc)
+    assert len(restore(world, "-c", config).succeeds().splitlines()) == 1
+    assert files_in(world, "etc") == originals and list(files_in(world, "fresh")) == ["key-history"]
+
+
+def test_restore_without_any_key_says_that_peers_will_refuse_the_relay(world):
+    filled(world, 3)
+    told = json.loads(backup(world, "--without-secrets").succeeds())
+    assert told["secrets"] == told["warnings"] == [] and files_in(world, "copy") == {}
+    assert b"peers will refuse the relay" in restore(world).succeeds()
+    shutil.rmtree(world.path("relay/store"))
+    assert len(restore(world, data="relay").succeeds().splitlines()) == 1
+
+
+def test_unusable_secret_leaves_neither_a_backup_nor_a_store(world):
+    filled(world, 3)
+    backup(world).succeeds()
+    world.write("copy/key", "damaged")
+    complains(restore(world), DAMAGED, "copy/key")
+    assert os.listdir(world.path("fresh")) == []
+    os.mkfifo(world.path("relay/token.secret"))
+    complains(backup(world, to="second"), NEGATIVE, "token.secret is not a file", "--without-secrets")
+    assert not os.path.exists(world.path("second"))
 
 
 def test_a_backup_takes_an_empty_directory(world):
@@ -197,7 +277,7 @@ def test_restore_refuses_a_directory_that_is_not_empty(world):
     os.makedirs(world.path("fresh/store.new"))
     world.write("fresh/store.new/index.db", "left behind by one that was killed")
     restore(world).succeeds()
-    assert os.listdir(world.path("fresh")) == ["store"]
+    assert sorted(os.listdir(world.path("fresh"))) == ["key", "store"]
     check(world, data="fresh").succeeds()
 
 

@@ -327,6 +327,8 @@ def test_o16_root_leaves_files_to_the_owner_of_the_directory(world):
     os.link(world.write("b", ""), world.path("home/store/hard"))
     world.twofold("store", "check", "--data", "home").ends(OK)
     assert os.stat(world.path("a")).st_uid == os.stat(world.path("b")).st_uid == 0
+    os.symlink(world.key("private"), world.path("home/admin.token"))
+    assert "Permission denied" in world.twofold("backup", "third", "--data", "home").ends(lib.NEGATIVE)[1]
 
 
 lib.main(globals())

@@ -96,7 +96,7 @@ def test_restore_repeats_and_skips_nothing(world):
             client.disconnect()
         relay.raw().publish("a/q", "unread", qos=2)
         relay.stop()
-        world.twofold("backup", "--data", relay.data, "to-" + data).succeeds()
+        world.twofold("backup", "--without-secrets", "--data", relay.data, "to-" + data).succeeds()
         world.twofold("restore", "--data", data, "to-" + data).succeeds()
         relay = clients.Relay(world, data=data)
         relay.raw().publish("a/q", "new", qos=2)

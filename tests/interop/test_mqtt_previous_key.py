@@ -50,7 +50,6 @@ def test_backup_keeps_the_first_key(world):
     relay.stop()
     os.rename(world.path("relay"), world.path("lost"))
     world.twofold("restore", "--data", world.path("relay"), world.path("saved")).succeeds()
-    os.rename(world.path("lost/key"), world.path("relay/key"))
     relay.configure(clients.ANONYMOUS)
     relay.start()
     away = relay.raw("away", clean=False, session_expiry=3600)

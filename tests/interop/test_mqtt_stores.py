@@ -60,7 +60,7 @@ def test_backup_has_sessions_and_retained_messages(world):
         client.publish("trimmed", str(number) * 50000, retain=True)
         trim(world, relay)
     client.publish("replayed", "1", retain=True)
-    world.twofold("backup", "--data", "relay", "backup").succeeds()
+    world.twofold("backup", "--without-secrets", "--data", "relay", "backup").succeeds()
     relay.kill()
     world.twofold("restore", "--data", "restored", "backup").succeeds()
     relay = clients.Relay(world, data="restored")  # with a new key

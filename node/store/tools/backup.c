@@ -241,6 +241,9 @@ static tf_err write_all(work *w, tf_manifest *out, tf_check_report *check, char 
     if (err == TF_OK) {
         err = tf_folder_finish_db(&w->to, why);
     }
+    if (err == TF_OK && w->config->copy_files != NULL) {
+        err = w->config->copy_files(w->config->ctx, why);
+    }
     if (err != TF_OK) {
         return err;
     }
@@ -253,6 +256,9 @@ static void undo(work *w)
     tf_folder_drop_db(&w->to);
     tf_folder_remove(&w->to, MANIFEST_NEW);
     tf_folder_remove(&w->to, TF_MANIFEST_NAME);
+    if (w->config->remove_files != NULL) {
+        w->config->remove_files(w->config->ctx);
+    }
     if (w->made) {
         (void)rmdir(w->config->backup);
     }

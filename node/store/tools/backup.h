@@ -2,8 +2,8 @@
  *
  * A backup is a directory with `store.db`, the index brought up to what the commit log holds beyond it, and `manifest`
  * (manifest.h), which is written last: a directory without one is no backup. It is made while a relay writes the store or
- * not, without its lock and without asking it; all that was acked before the call is in it. The identity of the node is
- * not.
+ * not, without its lock and without asking it; all that was acked before the call is in it. The caller may add files of
+ * its own, which the manifest does not list.
  * Everything in it is durable when the call is over. Its modes are what the umask of the process leaves (0077 makes 0600). Not for: what the command prints. Blocks; any thread. */
 #ifndef TF_NODE_STORE_BACKUP_H
 #define TF_NODE_STORE_BACKUP_H
@@ -21,6 +21,10 @@ typedef struct tf_backup_config {
     const tf_rand *rand; /* restore: the new epochs */
     /* restore, optional: may read the index of the new store, which has all its messages */
     void (*inspect)(void *ctx, tf_db *db);
+    /* Optional: copies the caller's files, once the store's copy is verified and before it is complete. An error ends
+     * the call. */
+    tf_err (*copy_files)(void *ctx, char why[TF_WHY_MAX]);
+    void (*remove_files)(void *ctx); /* backup, optional: removes those copies after an error */
     void *ctx;
 } tf_backup_config;
 

@@ -169,6 +169,9 @@ tf_err tf_backup_restore(const tf_backup_config *config, tf_manifest *out, char 
     if (err == TF_OK) {
         err = renew_epochs(&w, out, why);
     }
+    if (err == TF_OK && config->copy_files != NULL) {
+        err = config->copy_files(config->ctx, why);
+    }
     if (err == TF_OK) {
         err = put_in_place(&w, why);
     }
