@@ -8,6 +8,7 @@
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/pattern_cursor.h"
+#include "node/hub/worker_shares.h"
 
 #define WATCHES_MAX 1024u /* per port */
 #define LOOKS_MAX 4096u   /* channels examined for one answer */
@@ -77,6 +78,7 @@ static tf_slice compose(watcher *w)
         return (tf_slice){NULL, 0};
     }
     result.matches = items.count > 0 || w->args.place.after == 0 ? hub->config.max_matches : 0;
+    result.takes_share = w->args.durable.len > 0 && !w->args.place.wait;
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     tf_wr_init(&head, bytes, sizeof(bytes));
@@ -245,6 +247,9 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
         call->port->successor = 0; /* a new pattern subscription takes over in turn */
         note_durable_watch(call->port, &args);
         return tf_hub_request_synced(call, &(tf_hub_request){.attempt = watch_once_saved, .watch = args});
+    }
+    if (args.place.wait && args.durable.len > 0 && call->hub->has_store) {
+        tf_worker_shares_note_watch(call, &args);
     }
     return add_watcher(call, args);
 }

@@ -10,6 +10,7 @@
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_watch.h"
 #include "node/hub/readers.h"
+#include "node/hub/worker_shares.h"
 
 static uint64_t mix(uint64_t hash, tf_slice text)
 {
@@ -181,40 +182,47 @@ static bool has_lost_right(const tf_hub *hub, tf_map *memo, const tf_store_curso
     return remember(memo, key, false);
 }
 
-/* Workers have no channel in common. A key without any channel could also be a second backend that hangs. */
-static bool divides_with(const tf_hub *hub, tf_map *memo, const tf_store_cursor *pattern, const tf_node_id *other)
+/* Such a position may be that of a worker of release 0.8, which states no share, or of one that has yet to restart. */
+static bool reads_outside_shares(tf_hub *hub, tf_map *memo, const tf_store_cursor *pattern)
 {
-    const uint64_t key = mix(tf_reader_hash(&pattern->owner, pattern->name), tf_slice_of(other->bytes, TF_NODE_ID_LEN));
+    const uint64_t key = tf_reader_hash(&pattern->owner, pattern->name);
     uint64_t known = 0;
     if (tf_map_get(memo, key, &known)) {
         return known != 0;
     }
     tf_store_channel opened;
-    bool has_channels = false;
-    for (uint64_t at = 0; next_opened(hub, pattern, &at, &opened); has_channels = true) {
-        if (has_opened(hub, other, pattern, opened.number)) {
-            return remember(memo, key, false);
+    for (uint64_t at = 0; next_opened(hub, pattern, &at, &opened);) {
+        if (!tf_worker_shares_find(hub, &pattern->owner, pattern->name, opened.name).have_channel) {
+            return remember(memo, key, true);
         }
     }
-    return remember(memo, key, has_channels);
+    return remember(memo, key, false);
 }
 
-/* The relay does not see --share. Such workers have the same name and pattern, but may have different keys. */
-static bool is_read_by_coworker(tf_hub *hub, tf_map *memo, const tf_store_cursor *pattern, uint64_t channel)
+/* Another key has stated a share of the same name and pattern that includes the channel, and has opened it. */
+static bool is_in_other_share(tf_hub *hub, const tf_store_cursor *pattern, const tf_store_channel *channel)
 {
     tf_channel_reader reader;
-    if (tf_pattern_cursor_is_of_pull(pattern)) {
-        return false;
-    }
-    for (size_t at = 0; tf_readers_next(hub, channel, &at, &reader);) {
+    for (size_t at = 0; tf_readers_next(hub, channel->number, &at, &reader);) {
         const tf_node_id *other = &reader.cursor.owner;
-        const bool is_namesake = tf_pattern_cursor_has_name(pattern, reader.cursor.name) &&
-                                 tf_pattern_cursor_exists(hub, other, pattern->name);
-        if (is_namesake && !tf_readers_is_gone(hub, other) && divides_with(hub, memo, pattern, other)) {
+        if (tf_pattern_cursor_has_name(pattern, reader.cursor.name) && !tf_readers_is_gone(hub, other) &&
+            tf_worker_shares_find(hub, other, pattern->name, channel->name).have_channel) {
             return true;
         }
     }
     return false;
+}
+
+/* The workers of one key start one after another, so the first must not give up what the key was waiting for. */
+static bool is_left_to_others(tf_hub *hub, tf_map *memo, const tf_store_cursor *pattern,
+                              const tf_store_channel *channel)
+{
+    const tf_worker_shares shares = tf_worker_shares_find(hub, &pattern->owner, pattern->name, channel->name);
+    if (!shares.are_stated || shares.have_channel) {
+        return false;
+    }
+    return (channel->number >= shares.since && !reads_outside_shares(hub, memo, pattern)) ||
+           is_in_other_share(hub, pattern, channel);
 }
 
 static bool is_unopened(const tf_hub *hub, const tf_store_cursor *pattern, const tf_store_channel *channel)
@@ -234,14 +242,18 @@ bool tf_reader_scope_awaits(tf_hub *hub, tf_map *memo, const tf_store_cursor *pa
         !has_lost_right(hub, memo, pattern, channel->name)) {
         return false; /* a pattern needs no right, so it may match channels that it will never open */
     }
-    return !is_read_by_coworker(hub, memo, pattern, channel->number);
+    return !is_left_to_others(hub, memo, pattern, channel);
 }
 
 bool tf_reader_scope_is_expected(tf_hub *hub, const tf_store_channel *channel)
 {
     tf_store_cursor pattern;
     for (tf_pattern_walk at = {0}; tf_pattern_cursors_next(hub, &at, &pattern);) {
-        if (is_unopened(hub, &pattern, channel) && !tf_reader_scope_is_barred(hub, &pattern.owner, channel->name)) {
+        if (!is_unopened(hub, &pattern, channel) || tf_reader_scope_is_barred(hub, &pattern.owner, channel->name)) {
+            continue;
+        }
+        const tf_worker_shares shares = tf_worker_shares_find(hub, &pattern.owner, pattern.name, channel->name);
+        if (!shares.are_stated || shares.have_channel) {
             return true;
         }
     }

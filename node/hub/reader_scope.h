@@ -21,7 +21,7 @@ void tf_reader_scope_hand_over(tf_hub *hub, const tf_store_channel *channel, con
 bool tf_reader_scope_find_pattern(tf_hub *hub, const tf_store_channel *channel, const tf_store_cursor *cursor,
                                   tf_store_cursor *out);
 /* True if the pattern waits for all of a channel that was created after it began, and that it has not opened. It does
- * not if its key was removed or never had the right, or if another worker has the channel. `memo` starts empty, and
+ * not if its key was removed or never had the right, or if the channel is outside its shares. `memo` starts empty, and
  * keeps the results of searches through all channels. Clear it when cursors or rights may have changed. */
 bool tf_reader_scope_awaits(tf_hub *hub, tf_map *memo, const tf_store_cursor *pattern, const tf_store_channel *channel);
 /* True if any pattern that may read the channel has yet to open it. */

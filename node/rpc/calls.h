@@ -181,11 +181,22 @@ typedef struct tf_watch_place {
     bool wait;       /* the list is complete up to now */
 } tf_watch_place;
 
+#define TF_PATTERN_SHARES_MAX 65536u /* as many processes as one key can connect */
+
+/* Part `index` of `count` of a pattern's channels, from 1. All zero: every channel. */
+typedef struct tf_pattern_share {
+    uint32_t index;
+    uint32_t count;
+} tf_pattern_share;
+
+bool tf_pattern_share_has(tf_pattern_share share, tf_slice channel);
+
 typedef struct tf_args_watch {
     tf_slice pattern;
     tf_slice durable; /* may be empty */
     tf_watch_place place;
     bool is_large; /* only after a result with `matches`: the caller accepts as many objects as its requests return */
+    tf_pattern_share share; /* only after a result with `takes_share` */
 } tf_args_watch;
 
 typedef struct tf_result_watch {
@@ -193,6 +204,7 @@ typedef struct tf_result_watch {
     tf_items items;
     bool resumed; /* the caller has the cursor `durable` in one of them */
     uint64_t matches; /* the channels that the caller may have open; 0: not stated */
+    bool takes_share;
 } tf_result_watch;
 
 /* The objects that the caller of a large watch accepts: a channel and a subscription for each match. */

@@ -12,6 +12,7 @@ import machine
 import mirrors
 import postgres
 import python_package
+import releases
 
 COUNT = 100
 BODIES = [str(number) for number in range(COUNT)]
@@ -227,6 +228,98 @@ def test_workers_with_one_name_hold_only_their_own_channels(world):
         relay.wait_first(COUNT - 4, channel)
 
 
+HALVES = {"1/2": ("cars/0", "cars/2", "cars/5"), "2/2": ("cars/1", "cars/3", "cars/4")}
+
+
+def run_worker(relay, share, name="w", key="sub"):
+    """It reads a message from a channel that appears while it runs. The relay has its share by then."""
+    sub = relay.world.sub(relay.uri, "cars/*", "--durable", name, "--share", share, "-v", "-n", "1", key=key)
+    sub.err.wait_for("watching")
+    relay.put("t", "hello", channel=HALVES[share][0])
+    sub.ends(lib.OK)
+
+
+def check_absent_worker_holds_only_its_share(relay):
+    run_worker(relay, "1/2")
+    own, other = HALVES["1/2"][1], HALVES["2/2"][1]
+    for channel in own, other:
+        relay.fill(channel)
+    relay.kill()
+    relay.start()
+    assert relay.wait_readers(COUNT)[0]["channel"] == own
+    relay.wait_first(COUNT - 4, other)
+    assert relay.read("cars/*", "w", COUNT, "--share", "1/2") == BODIES
+
+    relay.channel("delete", other)
+    run_worker(relay, "2/2")  # a second worker of the key
+    for channel in HALVES["1/2"][2], HALVES["2/2"][2]:
+        relay.fill(channel)
+    row, = relay.wait_readers(2 * COUNT)
+    relay.release(row).succeeds()
+    relay.wait_readers()
+
+
+def test_absent_worker_holds_only_its_share(world):
+    check_absent_worker_holds_only_its_share(Relay(world))
+
+
+@postgres.with_servers
+def test_absent_worker_on_postgres_holds_only_its_share(world, start):
+    server = start()
+    check_absent_worker_holds_only_its_share(
+        Relay(world, LIMITS + KEEP, "--store", server.url, more="[store]\nmax_size = 1GiB"))
+    server.wait_sql("SELECT count(*) FROM twofold.cursor WHERE next > 0 AND length(name) = 21", 0)
+
+
+def test_worker_that_returns_without_a_share_holds_all_channels(world):
+    relay = Relay(world)
+    run_worker(relay, "1/2")
+    sub = world.sub(relay.uri, "cars/*", "--durable", "w", "-v", "-n", "1")
+    sub.err.wait_for("watching")
+    relay.put("t", "hello", channel=HALVES["1/2"][1])
+    sub.ends(lib.OK)
+    relay.fill(HALVES["2/2"][0])
+    relay.wait_readers(COUNT)
+
+
+def test_first_worker_of_a_key_leaves_the_backlog_to_the_second(world):
+    relay = Relay(world)
+    relay.subscribe_once("cars/*", "w")
+    relay.channel("delete", "cars/first")
+    relay.fill(HALVES["2/2"][0])
+    run_worker(relay, "1/2")
+    relay.apply_retention()
+    assert relay.read("cars/*", "w", COUNT, "--share", "2/2") == BODIES
+
+
+@lib.long
+def test_worker_of_the_last_release_holds_its_share_beside_one_that_states_it(world):
+    def read_second_half(count):
+        world.programs.append(lib.Program([releases.binary(world), "sub", "-i", world.key("sub"), relay.uri, "cars/*",
+                                           "--durable", "w", "--share", "2/2", "--from", "first", "-n", str(count)]))
+        return [line.split()[-1] for line in world.programs[-1].ends(lib.OK)[0].decode().splitlines()]
+
+    relay = Relay(world)
+    relay.put("t", "hello", channel=HALVES["2/2"][0])
+    read_second_half(1)
+    run_worker(relay, "1/2")
+    relay.fill(HALVES["2/2"][1])
+    relay.apply_retention()
+    assert read_second_half(COUNT) == BODIES
+
+
+@lib.long
+def test_worker_runs_at_a_relay_of_the_last_release(world):
+    old = lib.Relay([releases.binary(world), "relay", "--listen", "127.0.0.1:0", "--print-uri", "--data",
+                     world.path("old"), "--allow", world.id("pub"), "--allow", world.id("sub")], world.env)
+    world.programs.append(old)
+    sub = world.sub(old.uri, "cars/*", "--durable", "w", "--share", "1/2", "-v", "-n", "1")
+    sub.err.wait_for("watching")
+    for share in "2/2", "1/2":
+        world.pub(old.uri, HALVES[share][0], share).succeeds()
+    assert sub.ends(lib.OK)[0].split()[-1] == b"1/2"
+
+
 def test_pattern_holds_no_channel_that_its_key_may_not_read(world):
     secret = mirrors.peer(world, "pub") + f'[channel "cars/secret"]\nread = pub\nwrite = pub\n{LIMITS}{KEEP}'
     relay = Relay(world, f"read = any\nwrite = any\n{KEEP}", more=secret)
@@ -251,6 +344,20 @@ def test_two_keys_with_one_name_both_hold_a_new_channel(world):
         assert row["release"].endswith("'billing'") == has_common_channel, row
         assert row["reader"].endswith('named "billing"') == has_common_channel, row
         assert relay.read(fleet + "/*", "billing", COUNT, key="other") == BODIES
+
+
+def test_two_keys_with_one_name_and_no_common_channel_both_hold_a_new_one(world):
+    own = "".join(f'{mirrors.peer(world, key)}[channel "cars/{key}"]\nread = {key}\nwrite = any\n'
+                  for key in ("sub", "other"))
+    relay = Relay(world, f"read = any\nwrite = any\n{LIMITS}{KEEP}", more=own)
+    relay.reload(relay.text.replace("max_count = 1\n", "max_count = 1\nread = any\nwrite = any\n"))
+    for key in "sub", "other":
+        relay.put("t", "hello", channel="cars/" + key)
+        relay.read("cars/*", "billing", 1, key=key)
+    relay.fill("cars/new")
+    assert relay.read("cars/*", "billing", COUNT) == BODIES
+    relay.apply_retention()
+    assert relay.read("cars/*", "billing", COUNT, key="other") == BODIES
 
 
 def test_frozen_namesake_without_a_channel_holds_a_new_one(world):
@@ -738,4 +845,5 @@ def test_bad_input(world):
         assert admin.request(admin.port_of(relay.relay), route, "POST")[0] in (403, 404, 405)
 
 
+releases.allow_build_time({name: test for name, test in globals().items() if "last_release" in name})
 lib.main(globals())
