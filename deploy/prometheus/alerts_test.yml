@@ -436,20 +436,20 @@ tests:
       - expr: *firing
         eval_time: 23m
         exp_samples: []
-  - name: read messages fill max_size, another relay lacks it, and keep_for has a typo
+  - name: read messages fill max_size, a reader holds most of it, and keep_for has a typo
     interval: 1m
     input_series:
       - {series: twofold_store_max_size_bytes, values: 20000x20}
       - {series: twofold_store_bytes, values: 19800x20}
       - {series: twofold_store_free_bytes, values: 200x20}
       - {series: twofold_keep_for_unmatched, values: 1x20}
-      - {series: twofold_unread_not_safe, values: 1x20}
+      - {series: 'twofold_unread_held_ratio{reader="the cursor test"}', values: 0+0.1x20}
     promql_expr_test:
       - expr: *firing
         eval_time: 17m
         exp_samples:
           - {labels: '{alertname="TwofoldNoReader"}', value: 1}
-          - {labels: '{alertname="TwofoldUnreadNotSafe"}', value: 1}
+          - {labels: '{alertname="TwofoldReaderFillsStore"}', value: 1}
   - name: without keep_unread, a reader may sleep until half of a limit
     interval: 1m
     input_series:

@@ -98,19 +98,6 @@ static bool is_present(const family *f, const tf_account *account, size_t kind, 
     TF_UNREACHABLE();
 }
 
-/* Of the characters that a label must escape, a peer's name can contain only the backslash. */
-static const char *escape(const char *name, char *out)
-{
-    char *end = out;
-    do {
-        if (*name == '\\') {
-            *end++ = '\\';
-        }
-        *end++ = *name;
-    } while (*name++ != '\0');
-    return out;
-}
-
 static bool put_series(struct evbuffer *out, const family *f, const tf_account *account, size_t kind)
 {
     char label[2 * sizeof(account->label)];
@@ -124,8 +111,8 @@ static bool put_series(struct evbuffer *out, const family *f, const tf_account *
         (void)snprintf(fraction, sizeof(fraction), ".%06u", (unsigned)(value % TF_SECOND));
         value /= TF_SECOND;
     }
-    return evbuffer_add_printf(out, "%s{peer=\"%s\"%s} %" PRIu64 "%s\n", f->name, escape(account->label, label),
-                               f->labels[kind], value, fraction) > 0;
+    return evbuffer_add_printf(out, "%s{peer=\"%s\"%s} %" PRIu64 "%s\n", f->name,
+                               tf_metrics_escape(account->label, label), f->labels[kind], value, fraction) > 0;
 }
 
 static tf_err step(void *state, struct evbuffer *out)

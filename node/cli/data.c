@@ -53,7 +53,6 @@ static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
     (void)snprintf(data, TF_PATH_MAX, "%s", config->data);
     bool in_database = config->store.kind == TF_CONFIG_STORE_POSTGRES;
     s->segment_size = config->has_log_sizes ? config->store.segment_size : 0;
-    s->keeps_unread_anywhere = config->store.max_size != 0 || !tf_config_has_keep_unread(config);
     if (s->url != NULL) {
         memcpy(s->url, config->store.url, TF_CONFIG_URL_MAX);
     }

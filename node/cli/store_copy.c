@@ -68,11 +68,5 @@ int tf_cli_store_copy(tf_cli_store *s, const char *url, bool json)
         return tf_cli_store_exit(err);
     }
     print_result(&copy, json);
-    if (s->config_path != NULL && !s->keeps_unread_anywhere) {
-        tf_complain("store", "warning: " TF_CONFIG_NEEDS_MAX_SIZE " before you start the relay");
-    } else if (s->config_path == NULL && !json) {
-        (void)puts(
-            "if a channel has keep_unread, set [store] max_size before you start the relay; PostgreSQL needs both");
-    }
     return tf_out_finish("store", TF_EXIT_OK);
 }

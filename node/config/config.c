@@ -120,16 +120,6 @@ const tf_config_channel *tf_config_section_of(const tf_config *config, const cha
     return &none;
 }
 
-bool tf_config_has_keep_unread(const tf_config *config)
-{
-    for (size_t i = 0; i < config->channel_count; i++) {
-        if (config->channels[i].keep_unread) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool tf_config_has_rights(const tf_config *config)
 {
     for (size_t i = 0; i < config->channel_count; i++) {

@@ -47,7 +47,7 @@ typedef struct tf_config_mqtt {
     uint64_t retained_bytes;
     uint64_t queued_bytes;
     uint32_t max_queued;
-    tf_time session_expiry; /* the longest that a session outlasts its connection */
+    tf_time session_expiry; /* the longest that a session outlasts its connection; 0: no limit */
     tf_time max_keepalive;  /* 0: none */
     tf_config_topic *topics;
     size_t topic_count;

@@ -7,7 +7,7 @@
 #define TF_CONFIG_TOPICS_MAX 256u                   /* sections */
 #define TF_CONFIG_TOPIC_CHANNELS_MAX 16u            /* of one section */
 #define TF_CONFIG_FILTER_MAX 255u                   /* of a filter or a prefix in the file */
-#define TF_MQTT_MAX_AGE (TF_SECOND * 3600 * 24 * 7) /* the default of MQTT's channels */
+#define TF_MQTT_MAX_AGE (TF_SECOND * 3600 * 24 * 7) /* of commands for a peer, by default */
 #define TF_MQTT_DEFAULT_CHANNEL "mqtt"
 
 typedef enum tf_config_topic_kind {

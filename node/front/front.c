@@ -128,6 +128,18 @@ bool tf_metrics_head(struct evbuffer *out, const char *name, const char *help)
                                strstr(name, "_total") != NULL ? "counter" : "gauge") > 0;
 }
 
+const char *tf_metrics_escape(const char *text, char *out)
+{
+    char *end = out;
+    do {
+        if (*text == '\\' || *text == '"') {
+            *end++ = '\\';
+        }
+        *end++ = *text;
+    } while (*text++ != '\0');
+    return out;
+}
+
 bool tf_metrics_put(struct evbuffer *out, const char *name, const char *help, bool exists, int64_t value)
 {
     return tf_metrics_head(out, name, help) &&

@@ -91,6 +91,15 @@ const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name)
     return NULL;
 }
 
+bool tf_hub_may_keep_unread(const tf_hub *hub)
+{
+    bool has_any = false;
+    for (size_t i = 0; i < hub->retention->count; i++) {
+        has_any = has_any || hub->retention->policies[i].keeps.keep_unread;
+    }
+    return has_any;
+}
+
 const tf_retention *tf_hub_keeps(const tf_hub *hub, tf_channel *channel)
 {
     if (channel->deleted || channel->is_table) {
@@ -330,7 +339,8 @@ static uint64_t first_wanted(tf_hub *hub, const tf_store_channel *stored, const 
     if (keeps->max_count != 0 && stored->head + 1 - first > keeps->max_count) {
         first = stored->head + 1 - keeps->max_count;
     }
-    return walk->by_bytes > first ? walk->by_bytes : first;
+    return walk->by_bytes > first ? tf_max(first, tf_hub_limit_trim_by_size(hub, stored->name, keeps, walk->by_bytes))
+                                  : first;
 }
 
 /* Keys from then on are to be kept; 0: there is nothing to forget yet. */
@@ -390,6 +400,12 @@ static bool let_rest(tf_hub *hub, const tf_store_channel *stored, const tf_reten
     return true;
 }
 
+/* No lookup could lead to a trim. Sessions are told of the trim all the same, since they may make way for it. */
+static bool is_held_at(const tf_hub *hub, tf_slice name, const tf_retention *keeps, uint64_t first)
+{
+    return !keeps->has_queues && tf_hub_limit_trim(hub, name, keeps, first + 1) <= first;
+}
+
 /* Where the channel begins after this walk, or TF_STORE_SEQ_LATER. */
 static uint64_t prepare_trim(tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps, tf_bounds *bounds)
 {
@@ -397,8 +413,10 @@ static uint64_t prepare_trim(tf_hub *hub, const tf_store_channel *stored, const 
     if (walk->waits_for != stored->number && let_rest(hub, stored, keeps, &bounds->rest)) {
         return stored->first;
     }
-    if (tf_hub_first_unread(hub, stored->name, keeps) <= stored->first) { /* no lookup could lead to a trim */
-        due(walk, exceeds_size(stored, keeps) ? hub->rpc.now + SOON : TF_NEVER);
+    if (tf_retention_spares_unread(keeps) && exceeds_size(stored, keeps)) { /* its readers may move on */
+        due(walk, hub->rpc.now + SOON);
+    }
+    if (is_held_at(hub, stored->name, keeps, stored->first)) {
         return stored->first;
     }
     const uint64_t first = first_wanted(hub, stored, keeps, bounds);
@@ -621,14 +639,14 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     if (keeps->max_bytes != 0 && channel->grown > keeps->max_bytes / 8 + SLACK_BYTES) {
         uint64_t grown = channel->grown;
         tf_hub_channel_look(hub, channel);
-        if (channel->bytes <= keeps->max_bytes ||
-            tf_hub_first_unread(hub, tf_channel_name(channel), keeps) <= planned) {
+        if (channel->bytes <= keeps->max_bytes || is_held_at(hub, tf_channel_name(channel), keeps, planned)) {
             return;
         }
         uint64_t first = hub->store.table->find_bytes(hub->store.ctx, channel->number, keeps->max_bytes);
         if (first == TF_STORE_SEQ_LATER) {
             channel->grown = grown; /* the next append asks again */
         } else if (first > planned) {
+            first = tf_hub_limit_trim_by_size(hub, tf_channel_name(channel), keeps, first);
             tf_hub_trim_as_allowed(hub, channel, first, TF_TRIM_POLICY);
         }
     }

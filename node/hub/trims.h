@@ -35,8 +35,9 @@ void tf_hub_retry_trims(tf_hub *hub);
 
 /* Speaks for the readers of all channels. Its functions do not call the hub, except for queries. */
 typedef struct tf_trim_readers {
-    /* The first seq that a reader waits for. Retention asks this before any hold, which could resume a trim past it. */
-    uint64_t (*first_unread)(void *ctx, tf_slice channel);
+    /* Lowers `before` to the first seq that a reader waits for; `awaits_reader` is as in tf_retention. Retention asks
+     * this before any hold, which could resume a trim past it. */
+    uint64_t (*spare)(void *ctx, tf_slice channel, uint64_t before, bool awaits_reader);
     /* A trim of any cause deletes the seqs from `first` to before `end`. */
     void (*note_trim)(void *ctx, tf_slice channel, uint64_t first, uint64_t end);
     void *ctx;
@@ -45,12 +46,14 @@ typedef struct tf_trim_readers {
 /* The table is borrowed. While it is NULL, retention deletes nothing from a channel that keeps unread messages. */
 void tf_hub_set_trim_readers(tf_hub *hub, const tf_trim_readers *readers);
 /* The channel's limits spare what a reader waits for. `keeps` is its policy, or NULL. */
-bool tf_hub_keeps_unread(const tf_hub *hub, tf_slice name, const tf_retention *keeps);
+bool tf_hub_keeps_unread(tf_slice name, const tf_retention *keeps);
 
 /* -- for the rest of the hub --------------------------------------------------------------------------------------- */
 
-/* The first seq that retention must leave to the readers, or UINT64_MAX. */
-uint64_t tf_hub_first_unread(const tf_hub *hub, tf_slice name, const tf_retention *keeps);
+/* Lowers the end of a trim by retention to what keep_unread allows. */
+uint64_t tf_hub_limit_trim(const tf_hub *hub, tf_slice name, const tf_retention *keeps, uint64_t before);
+/* Lowers the end of a trim for max_bytes to what `size_spares` allows. */
+uint64_t tf_hub_limit_trim_by_size(const tf_hub *hub, tf_slice name, const tf_retention *keeps, uint64_t before);
 /* Asks no hold. Joins a trim that has gathered. False: no memory. */
 bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before);
 /* Trims as far as the holds allow. Without memory it does nothing. */

@@ -82,8 +82,8 @@ int64_t tf_mqtt_channel_oldest(const tf_mqtt_channel *channel)
     const tf_slice name = tf_mqtt_feed_name(channel->shelf.feed);
     const tf_retention *keeps = tf_hub_retention_of(broker->hub, name);
     tf_store_channel stored;
-    if (keeps == NULL || keeps->max_age_ms == 0 || !broker->has_max_age(broker, name) ||
-        tf_hub_keeps_unread(broker->hub, name, keeps) || tf_hub_find_stored(broker->hub, name, &stored) != TF_OK) {
+    if (keeps == NULL || keeps->max_age_ms == 0 || tf_hub_keeps_unread(name, keeps) ||
+        tf_hub_find_stored(broker->hub, name, &stored) != TF_OK) {
         return 0;
     }
     return tf_hub_messages_floor(broker->hub, &stored, tf_hub_ago(broker->hub, keeps->max_age_ms));
@@ -156,17 +156,12 @@ tf_mqtt_shelved *tf_mqtt_cursor_copy(const tf_mqtt_cursor *at, uint64_t seq)
 
 bool tf_mqtt_cursor_hold(tf_mqtt_cursor *at, uint64_t seq)
 {
-    tf_mqtt_backlogs *backlogs = at->backlog->backlogs;
     tf_mqtt_shelved *copy = tf_mqtt_cursor_copy(at, seq);
     if (copy == NULL) {
         return false;
     }
     tf_mqtt_shelved_hold(copy, at->backlog->is_durable);
     at->queue->copies++;
-    at->queue->bytes += tf_mqtt_shelved_size(&copy->stored);
-    if (at->queue->bytes > backlogs->largest_bytes) {
-        backlogs->largest_bytes = at->queue->bytes;
-    }
     return true;
 }
 
@@ -175,6 +170,5 @@ void tf_mqtt_cursor_release(tf_mqtt_cursor *at, uint64_t seq)
     tf_mqtt_shelved *copy = tf_mqtt_cursor_copy(at, seq);
     TF_ASSERT(copy != NULL);
     at->queue->copies--;
-    at->queue->bytes -= tf_mqtt_shelved_size(&copy->stored);
     tf_mqtt_shelved_release(copy);
 }

@@ -31,7 +31,8 @@ static bool make_room(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue)
 {
     const tf_mqtt_broker *broker = queues->broker;
     const size_t capacity = queue->count + queue->count / 2 + CAPACITY_MIN;
-    if (queue->count >= broker->limits.max_queued && capacity > queue->capacity && queues->capacity >= SPARE_OF_ALL) {
+    const bool is_spare = queue->count - queue->copied >= broker->limits.max_queued && capacity > queue->capacity;
+    if (is_spare && queues->capacity >= SPARE_OF_ALL) {
         return false;
     }
     uint64_t *entries = tf_alloc(broker->mem, capacity * sizeof(uint64_t));
@@ -51,7 +52,7 @@ static bool make_room(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue)
 
 bool tf_mqtt_owed_push(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue, uint64_t seq, bool is_acked)
 {
-    if (queue->count >= (size_t)queues->broker->limits.max_queued + SPARE_OF_ONE ||
+    if (queue->count - queue->copied >= (size_t)queues->broker->limits.max_queued + SPARE_OF_ONE ||
         (queue->start + queue->count == queue->capacity && !make_room(queues, queue))) {
         return false;
     }

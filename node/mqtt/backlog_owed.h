@@ -21,7 +21,6 @@ typedef struct tf_mqtt_owed {
     /* See backlog_trims.c. */
     size_t copied;     /* so many entries at the front hold a copy, and no others do */
     size_t copies;     /* held by entries and flights */
-    uint64_t bytes;    /* of those */
     uint64_t examined; /* flights before it need no further look */
     uint64_t lost;     /* messages that were deleted unread, and not reported yet */
     uint64_t counted;  /* those of them that this process has counted as missed */
@@ -54,7 +53,7 @@ static inline void tf_mqtt_owed_move(tf_mqtt_owed *queue, size_t from, size_t to
 tf_mqtt_owed *tf_mqtt_owed_new(const tf_mqtt_owed_lists *queues, struct tf_mqtt_cursor *cursor);
 /* NULL is fine. */
 void tf_mqtt_owed_free(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue);
-/* False: it is full. Given memory, there is always room for `max_queued` entries. */
+/* False: it is full. Given memory, there is always room for `max_queued` entries beyond those with copies. */
 bool tf_mqtt_owed_push(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue, uint64_t seq, bool is_acked);
 /* Removes the entries from `first` to before `end`. */
 void tf_mqtt_owed_cut(tf_mqtt_owed *queue, size_t first, size_t end);

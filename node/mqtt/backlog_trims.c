@@ -1,5 +1,6 @@
-/* Guards the queues against trims. A trim by retention waits for a round, which copies the first `max_queued` messages of
- * each queue, takes the others out as lost, and commits both. A requested trim deletes the copies too. */
+/* Guards the queues against trims that pass them: by a written limit, by keep_for, or where a queue has no claim. Such a
+ * trim waits for a round, which copies the first `max_queued` messages of each queue, takes the others out as lost, and
+ * commits both. A requested trim deletes the copies too. Rounds also commit the copies of backlog_copies.c. */
 #include "node/hub/hub_expiry.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
@@ -22,7 +23,7 @@ typedef struct survey {
     size_t reads;
 } survey;
 
-/* -- the total limit ----------------------------------------------------------------------------------------------- */
+/* -- one queue ----------------------------------------------------------------------------------------------------- */
 
 /* The first loss of a queue is logged at once, because its session may be away for long. */
 static void warn(const tf_mqtt_cursor *at, const char *reason)
@@ -34,67 +35,12 @@ static void warn(const tf_mqtt_cursor *at, const char *reason)
     }
 }
 
-static void warn_of_total(const tf_mqtt_cursor *at)
-{
-    warn(at, "the largest queue gives way; raise [mqtt] queued_bytes");
-}
-
+/* A flight without a copy counts as lost only if it has to be sent again. */
 static void release_flight(tf_mqtt_flight *flight)
 {
     flight->has_copy = false;
     tf_mqtt_cursor_release(flight->cursor, flight->seq);
 }
-
-/* A flight without a copy counts as lost only if it has to be sent again. */
-static void drop_newest(tf_mqtt_cursor *at)
-{
-    tf_mqtt_owed *queue = at->queue;
-    warn_of_total(at);
-    if (queue->copied > 0) {
-        queue->copied--;
-        tf_mqtt_cursor_release(at, tf_mqtt_owed_seq(queue, queue->copied));
-        tf_mqtt_owed_cut(queue, queue->copied, queue->copied + 1);
-        tf_mqtt_cursor_lose(at, 1);
-        tf_mqtt_cursor_align(at);
-        return;
-    }
-    tf_mqtt_flight *newest = NULL;
-    for (tf_mqtt_flight *flight = NULL; (flight = tf_mqtt_flight_next(at, flight)) != NULL;) {
-        if (flight->has_copy) {
-            newest = flight;
-        }
-    }
-    TF_ASSERT(newest != NULL);
-    release_flight(newest);
-}
-
-/* Takes copies from the queues that are larger than this one would be. Queues of one size give way together, because
- * they may share their copies. */
-static bool make_room(const tf_mqtt_cursor *at, uint64_t size, size_t *work)
-{
-    tf_mqtt_backlogs *backlogs = at->backlog->backlogs;
-    while (!tf_mqtt_shelves_have_room(&backlogs->shelves, size)) {
-        const uint64_t largest = backlogs->largest_bytes;
-        if (largest <= at->queue->bytes + size) {
-            return false;
-        }
-        backlogs->largest_bytes = 0;
-        for (tf_mqtt_cursor *other = NULL; (other = tf_mqtt_cursors_next(backlogs, other)) != NULL; ++*work) {
-            if (other->queue == NULL) {
-                continue;
-            }
-            if (other->queue->bytes == largest && !tf_mqtt_shelves_have_room(&backlogs->shelves, size)) {
-                drop_newest(other);
-            }
-            if (other->queue->bytes > backlogs->largest_bytes) {
-                backlogs->largest_bytes = other->queue->bytes;
-            }
-        }
-    }
-    return true;
-}
-
-/* -- one queue ----------------------------------------------------------------------------------------------------- */
 
 static verdict copy_message(survey *s, tf_mqtt_cursor *at, const tf_stored *stored, bool has_copy)
 {
@@ -108,8 +54,8 @@ static verdict copy_message(survey *s, tf_mqtt_cursor *at, const tf_stored *stor
     if (!is_wanted) {
         return UNWANTED;
     }
-    if (!has_copy && !make_room(at, tf_mqtt_shelved_size(stored), &s->work)) {
-        warn_of_total(at);
+    if (!has_copy && !tf_mqtt_shelves_have_room(&s->channel->backlogs->shelves, tf_mqtt_shelved_size(stored))) {
+        warn(at, "a limit deletes its later messages; raise [mqtt] queued_bytes");
         return LOST;
     }
     if (!has_copy && tf_mqtt_shelf_add(&s->channel->shelf, stored) == NULL) {
@@ -125,8 +71,7 @@ static verdict secure(survey *s, tf_mqtt_cursor *at, uint64_t seq)
         return LOST;
     }
     if (at->queue->copies >= s->channel->backlogs->broker->limits.max_queued) {
-        warn(at, "retention deletes its later messages; raise [mqtt] max_queued, or the channel's limits, or set "
-                 "keep_unread = yes");
+        warn(at, "a limit deletes its later messages; raise [mqtt] max_queued");
         return LOST;
     }
     if (++s->work > WORK_PER_RUN) {
@@ -322,6 +267,9 @@ static void end_round(tf_mqtt_channel *channel)
 {
     tf_mqtt_round *round = &channel->round;
     tf_mqtt_waiter_cancel(&round->commit);
+    if (round->stage == TF_MQTT_ROUND_COMMITTED) {
+        tf_mqtt_copies_saved(channel);
+    }
     round->stage = TF_MQTT_ROUND_IDLE;
     round->needs_commit = false;
     if (round->end <= round->cleared && round->floor == channel->shelf.floor) {
@@ -381,9 +329,11 @@ static tf_time run_round(tf_mqtt_channel *channel)
             round->end = 0;
         } else if (!secure_all(&s)) {
             return s.work > WORK_PER_RUN ? broker->now : TF_NEVER;
+        } else if (!tf_mqtt_copies_make(channel)) {
+            return broker->now + POLL;
         }
         round->stage = TF_MQTT_ROUND_COMMITTED;
-        if (round->needs_commit || round->end > replay_start(backlogs, channel->shelf.feed)) {
+        if (round->needs_commit || round->has_unsaved || round->end > replay_start(backlogs, channel->shelf.feed)) {
             round->stage = TF_MQTT_ROUND_SAVING;
             round->checkpoint = tf_mqtt_records_are_stalled(broker->records) ? 0 : tf_mqtt_saves_hurry(backlogs);
         }
@@ -400,7 +350,7 @@ static tf_time run_round(tf_mqtt_channel *channel)
     if (round->stage == TF_MQTT_ROUND_COMMITTED || tf_mqtt_records_are_full(broker->records)) {
         end_round(channel);
     }
-    if (!has_wish(channel)) {
+    if (!has_wish(channel) && tf_mqtt_copies_due_at(channel) == TF_NEVER) {
         return TF_NEVER;
     }
     const bool is_stuck = channel->shelf.feed->source == NULL || tf_mqtt_records_are_stalled(broker->records);
@@ -410,7 +360,9 @@ static tf_time run_round(tf_mqtt_channel *channel)
 tf_time tf_mqtt_trims_run(tf_mqtt_channel *channel)
 {
     tf_mqtt_round *round = &channel->round;
-    const tf_time deadline = has_wish(channel) || round->stage != TF_MQTT_ROUND_IDLE ? run_round(channel) : TF_NEVER;
+    const tf_time copies_at = tf_mqtt_copies_due_at(channel);
+    const bool is_due = has_wish(channel) || copies_at <= channel->backlogs->broker->now;
+    const tf_time deadline = is_due || round->stage != TF_MQTT_ROUND_IDLE ? run_round(channel) : copies_at;
     if (channel->shelf.count == 0) {
         return deadline;
     }
@@ -435,8 +387,9 @@ void tf_mqtt_trims_review(tf_mqtt_channel *channel, const tf_mqtt_cursor *at)
 void tf_mqtt_trims_restart(tf_mqtt_channel *channel, uint64_t end)
 {
     tf_mqtt_round *round = &channel->round;
-    uint64_t *const seqs[] = {&round->wish,  &round->asked,         &round->cleared,
-                              &round->floor, &channel->shelf.floor, &channel->relays.allowed};
+    uint64_t *const seqs[] = {&round->wish,    &round->asked,         &round->cleared,
+                              &round->floor,   &channel->shelf.floor, &channel->relays.allowed,
+                              &round->foreseen};
     for (size_t i = 0; i < sizeof(seqs) / sizeof(seqs[0]); i++) {
         if (*seqs[i] > end) {
             *seqs[i] = end;

@@ -227,11 +227,11 @@ static tf_mqtt_fault session_fault(const tf_mqtt_client *client, tf_err err)
     if (err != TF_ERR_LIMIT_ITEMS) {
         return (tf_mqtt_fault){TF_MQTT_SERVER_UNAVAILABLE, "the session cannot be stored"};
     }
-    const char *cause =
-        tf_mqtt_sessions_have_room(tf_mqtt_broker_of(client)->sessions, 0)
-            ? "offline sessions fill the limit [mqtt] sessions; look for a client that keeps changing its "
-              "identifier, and lower session_expiry or raise the limit"
-            : "connected clients fill the limit [mqtt] sessions; raise it";
+    const char *cause = tf_mqtt_sessions_have_room(tf_mqtt_broker_of(client)->sessions, 0)
+                            ? "offline sessions with messages fill the limit [mqtt] sessions; look for a client that "
+                              "keeps changing its "
+                              "identifier, and set session_expiry or raise the limit"
+                            : "connected clients fill the limit [mqtt] sessions; raise it";
     tf_mqtt_client_log(client, TF_MQTT_LOG_WARN, "mqtt_session_limit", cause);
     return (tf_mqtt_fault){TF_MQTT_SERVER_UNAVAILABLE, "the limit [mqtt] sessions is reached"};
 }

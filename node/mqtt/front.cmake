@@ -17,6 +17,8 @@ tf_library(tf_mqtt
         mqtt/access/passwords.c
         mqtt/backlog.c
         mqtt/backlog_channel.c
+        mqtt/backlog_claims.c
+        mqtt/backlog_copies.c
         mqtt/backlog_owed.c
         mqtt/backlog_pass.c
         mqtt/backlog_read.c

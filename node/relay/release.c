@@ -86,8 +86,8 @@ bool tf_request_number(const tf_http_request *request, const char *name, uint64_
 static json_t *explain_hold(const tf_claims *claims, const tf_store_channel *channel, uint64_t seq)
 {
     const tf_hub *hub = claims->view.hub;
-    if (seq < channel->first || seq > channel->head ||
-        !tf_hub_keeps_unread(hub, channel->name, tf_hub_retention_of(hub, channel->name))) {
+    const tf_retention *keeps = tf_hub_retention_of(hub, channel->name);
+    if (seq < channel->first || seq > channel->head || !tf_retention_spares_unread(keeps)) {
         return NULL;
     }
     const tf_claim oldest = tf_keep_for_oldest(claims, channel);

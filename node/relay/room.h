@@ -8,5 +8,7 @@
 extern const tf_front_kind tf_room_front;
 
 tf_room_config tf_relay_room_config(const tf_front_host *host);
+/* See tf_room_status. */
+tf_store_space tf_relay_space(const tf_front_host *host);
 
 #endif

@@ -1,14 +1,18 @@
 #include "node/room/keep_for.h"
 
 #include "node/base/node_limits.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/pattern_cursor.h"
+#include "node/hub/reader_scope.h"
 #include "node/hub/readers.h"
+#include "node/hub/trims.h"
+#include "node/sys/edge_mem.h"
 #include "proto/amounts.h"
 
 _Static_assert(TF_KEEP_FOR_MAX <= 8 * sizeof(tf_name_set), "each name needs a bit");
 
 typedef struct search {
-    const tf_room_config *config;
+    const tf_claims *claims;
     tf_keep_for result;
 } search;
 
@@ -42,15 +46,26 @@ static bool always_holds(const tf_claim *claim)
     TF_UNREACHABLE();
 }
 
-bool tf_keep_for_protects(const tf_room_config *config, const tf_claim *claim)
+static bool confirms(const tf_claims *claims, const tf_claim *claim)
 {
-    return always_holds(claim) || names_of(config, claim) != 0;
+    if (claim->kind == TF_CLAIM_SESSION) {
+        return tf_edge_now() < claim->session.reads_until;
+    }
+    const tf_store_cursor *cursor = &claim->cursor;
+    const bool is_hashed = claim->kind == TF_CLAIM_PATTERN;
+    return tf_confirming_has(claims->confirming, &cursor->owner,
+                             is_hashed ? tf_reader_scope_find_name(claims->view.hub, cursor) : cursor->name);
+}
+
+bool tf_keep_for_protects(const tf_claims *claims, const tf_claim *claim)
+{
+    return always_holds(claim) || names_of(claims->config, claim) != 0 || confirms(claims, claim);
 }
 
 static void add_claim(void *ctx, const tf_claim *claim)
 {
     search *s = ctx;
-    if (!tf_keep_for_protects(s->config, claim)) {
+    if (!tf_keep_for_protects(s->claims, claim)) {
         return;
     }
     tf_claim held = *claim;
@@ -58,14 +73,15 @@ static void add_claim(void *ctx, const tf_claim *claim)
         held.seq = tf_min(claim->seq, claim->session.unseen);
     }
     if (claim->kind != TF_CLAIM_SESSION || claim->session.is_reader) {
-        s->result.readers |= names_of(s->config, claim);
+        s->result.readers |= names_of(s->claims->config, claim);
     }
+    s->result.has_passed |= tf_claim_has_passed(claim);
     tf_claim_keep_oldest(&s->result.oldest, &held);
 }
 
 tf_keep_for tf_keep_for_judge(const tf_claims *claims, const tf_store_channel *channel)
 {
-    search s = {.config = claims->config};
+    search s = {.claims = claims};
     const tf_name_set listed = names_of(claims->config, NULL);
     if (listed != 0) {
         tf_claims_each(claims, channel, TF_CLAIMS_OF_BRIDGES | TF_CLAIMS_OF_SESSIONS, add_claim, &s);
@@ -77,12 +93,17 @@ tf_keep_for tf_keep_for_judge(const tf_claims *claims, const tf_store_channel *c
 /* The list never keeps what would go without it. */
 tf_claim tf_keep_for_oldest(const tf_claims *claims, const tf_store_channel *channel)
 {
+    const tf_retention *keeps = tf_hub_retention_of(claims->view.hub, channel->name);
+    const bool awaits_reader = tf_hub_keeps_unread(channel->name, keeps) && keeps->awaits_reader;
     const tf_claim of_all = tf_claims_oldest(claims, channel);
-    if (of_all.seq > channel->head) {
-        return of_all;
+    const tf_keep_for rule = of_all.seq <= channel->head ? tf_keep_for_judge(claims, channel) : (tf_keep_for){0};
+    if (rule.applies && rule.oldest.seq >= of_all.seq && (rule.has_passed || !awaits_reader)) {
+        return rule.oldest;
     }
-    const tf_keep_for rule = tf_keep_for_judge(claims, channel);
-    return rule.applies && rule.oldest.seq >= of_all.seq ? rule.oldest : of_all;
+    if (awaits_reader && of_all.seq > channel->first && !tf_claims_have_passed(claims, channel)) {
+        return (tf_claim){.kind = TF_CLAIM_NONE, .seq = channel->first};
+    }
+    return of_all;
 }
 
 tf_name_set tf_keep_for_unmatched(const tf_claims *claims, tf_name_set readers)

@@ -60,19 +60,29 @@ static uint64_t first_unread_by_all_relays(tf_keeper *keeper, const tf_store_cha
     return tf_map_put(&keeper->of_sessions, stored->number, seq) == TF_OK ? seq : 1;
 }
 
-static uint64_t first_unread(void *ctx, tf_slice name)
+static uint64_t first_unread(tf_keeper *keeper, const tf_store_channel *stored)
+{
+    const tf_room_config *config = keeper->config;
+    const uint64_t owed = tf_hub_is_shared(keeper->hub) ? config->first_owed(config->ctx, stored->name) : UINT64_MAX;
+    if (owed == UINT64_MAX) {
+        return tf_claims_oldest(&keeper->claims, stored).seq;
+    }
+    return tf_min(owed, first_unread_by_all_relays(keeper, stored));
+}
+
+static uint64_t spare(void *ctx, tf_slice name, uint64_t before, bool awaits_reader)
 {
     tf_keeper *keeper = ctx;
     tf_store_channel stored;
     if (!look_up(keeper, name, &stored)) {
         return 1;
     }
-    const tf_room_config *config = keeper->config;
-    const uint64_t owed = tf_hub_is_shared(keeper->hub) ? config->first_owed(config->ctx, name) : UINT64_MAX;
-    if (owed == UINT64_MAX) {
-        return tf_claims_oldest(&keeper->claims, &stored).seq;
+    const uint64_t unread = first_unread(keeper, &stored);
+    if (unread < before) {
+        keeper->config->foresee_trim(keeper->config->ctx, name, before);
     }
-    return tf_min(owed, first_unread_by_all_relays(keeper, &stored));
+    const bool is_unpassed = awaits_reader && unread > stored.first && !tf_claims_have_passed(&keeper->claims, &stored);
+    return is_unpassed ? 1 : tf_min(before, unread);
 }
 
 /* Bridges and MQTT sessions count their own losses. */
@@ -88,8 +98,8 @@ static void note_trim(void *ctx, tf_slice name, uint64_t first, uint64_t end)
 
 void tf_keeper_start(tf_keeper *keeper, const tf_room_config *config)
 {
-    *keeper = (tf_keeper){
-        .config = config, .hub = tf_node_inspect(config->node).hub, .readers = {first_unread, note_trim, keeper}};
+    *keeper =
+        (tf_keeper){.config = config, .hub = tf_node_inspect(config->node).hub, .readers = {spare, note_trim, keeper}};
     tf_hub_set_trim_readers(keeper->hub, &keeper->readers);
 }
 

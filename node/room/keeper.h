@@ -1,4 +1,4 @@
-/* Speaks for the readers when the hub trims. It stops retention at the oldest claim on a channel with keep_unread, and
+/* Speaks for the readers when the hub trims. It stops keep_unread's limits and a default size at the oldest claim, and
  * counts the messages that any trim takes from durable subscribers. */
 #ifndef TF_ROOM_KEEPER_H
 #define TF_ROOM_KEEPER_H

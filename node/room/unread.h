@@ -35,7 +35,10 @@ typedef struct tf_unread_reader {
     int64_t stored_by_ms; /* its oldest message has at most this timestamp */
     uint64_t max_age_ms;  /* at which retention deletes its messages; 0: never */
     double limit_ratio;   /* the largest part that it has used of another limit that deletes them */
-    bool has_keep_unread;
+    uint64_t held_bytes;  /* the part of `bytes` that would be deleted for space without it */
+    uint64_t kept_age_ms; /* a max_age that it holds back; 0: none */
+    double kept_ratio;    /* the largest part that it has used of another limit that it holds back */
+    bool has_keep_unread; /* it holds the channel. Where that is only the default, a sparse session does not count. */
     bool is_unprotected; /* keep_for lets messages go that it has not read */
 } tf_unread_reader;
 
@@ -45,7 +48,8 @@ typedef struct tf_unread {
     size_t count;
     size_t capacity;
     uint64_t messages;       /* of each channel's slowest reader */
-    uint64_t without_reader; /* channels with keep_unread that have messages, but no durable reader */
+    uint64_t read_bytes;     /* that no reader holds, in the channels that give way for space */
+    uint64_t without_reader; /* channels with a written keep_unread that have messages, but no durable reader */
     char first_without_reader[TF_CHANNEL_NAME_MAX + 1];
     tf_name_set unmatched; /* the names of keep_for that read nothing */
     uint64_t work;         /* the channels, patterns and claims that the survey has looked at */

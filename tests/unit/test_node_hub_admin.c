@@ -132,7 +132,9 @@ END_TEST
 START_TEST(admin_info_tells_what_is_kept)
 {
     setup s;
-    tf_retention keeps[] = {{tf_slice_str("x*"), 1, 2, 3, 4, 0, false, false}, {tf_slice_str("r??m"), 60000, 0, 1000, 3600000, 0, false, false}};
+    tf_retention keeps[] = {
+        {.pattern = tf_slice_str("x*"), .max_age_ms = 1, .max_bytes = 2, .max_count = 3, .dedup_age_ms = 4},
+        {.pattern = tf_slice_str("r??m"), .max_age_ms = 60000, .max_count = 1000, .dedup_age_ms = 3600000}};
     begin_with(&s, &(tf_hub_config){.retention = keeps, .retention_count = 2});
     raw_send_range(s.raw, 1, 5);
     (void)raw_trim(s.raw, 3);

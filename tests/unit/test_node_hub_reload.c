@@ -43,7 +43,9 @@ START_TEST(reload_policy_applies_to_what_is_there)
     ck_assert_uint_eq(after.max_age_ms, 5000);
     ck_assert_uint_eq(after.max_bytes, 1000000);
     /* Another one, which says less, and none. */
-    ck_assert_int_eq(tf_hub_set_retention(server->hub, w.now, &(tf_retention){tf_slice_str("*"), 0, 0, 45, 0, 0, false, false}, 1), TF_OK);
+    ck_assert_int_eq(
+        tf_hub_set_retention(server->hub, w.now, &(tf_retention){.pattern = tf_slice_str("*"), .max_count = 45}, 1),
+        TF_OK);
     raw_settle(raw);
     ck_assert_uint_eq(info(raw).max_count, 45);
     ck_assert_uint_eq(info(raw).max_age_ms, 0);
@@ -62,8 +64,8 @@ START_TEST(reload_bad_policies_change_nothing)
     world w;
     world_node *server = NULL;
     raw_peer *raw = filled(&w, &server, 30);
-    tf_retention good = {tf_slice_str("*"), 0, 0, 20, 0, 0, false, false};
-    tf_retention bad[] = {{tf_slice_str("*"), 0, 0, 10, 0, 0, false, false}, {tf_slice_str("a b"), 0, 0, 0, 0, 0, false, false}};
+    tf_retention good = {.pattern = tf_slice_str("*"), .max_count = 20};
+    tf_retention bad[] = {{.pattern = tf_slice_str("*"), .max_count = 10}, {.pattern = tf_slice_str("a b")}};
     ck_assert_int_eq(tf_hub_set_retention(server->hub, w.now, &good, 1), TF_OK);
     ck_assert_int_eq(tf_hub_set_retention(server->hub, w.now, bad, 2), TF_ERR_USAGE);
     ck_assert_int_eq(tf_hub_set_retention(server->hub, w.now, &good, TF_RETENTIONS_MAX + 1), TF_ERR_USAGE);

@@ -119,8 +119,7 @@ struct tf_mqtt_broker {
      * set with `roaming`, so that the backlogs can ask without depending on the clients. */
     bool (*awaits_relay)(const struct tf_mqtt_roaming *roaming, uint64_t relay);
 
-    void *owner;                                                         /* of the callbacks */
-    bool (*has_max_age)(const tf_mqtt_broker *broker, tf_slice channel); /* it is configured, and not the default */
+    void *owner; /* of the callbacks */
     void (*wake)(tf_mqtt_broker *broker);
     void (*log)(tf_mqtt_broker *broker, tf_mqtt_log_level level, const char *event, const tf_mqtt_log_field *fields,
                 size_t count);

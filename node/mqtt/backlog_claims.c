@@ -1,0 +1,106 @@
+/* What backlogs need from their channels. Only a persistent one holds messages there: those that it is owed at QoS 1 or 2,
+ * until copies of them are committed. */
+#include "node/mqtt/backlog_internal.h"
+#include "proto/amounts.h"
+
+#define SPARSE_SHARE 16u /* copies take memory, so they must free much more than they take */
+
+/* The first unread seq without a copy, at any QoS; UINT64_MAX: there is none. */
+static uint64_t first_uncopied_entry(const tf_mqtt_cursor *at)
+{
+    const tf_mqtt_owed *queue = at->queue;
+    if (queue == NULL) {
+        return tf_mqtt_cursor_has_unread(at) ? at->next : UINT64_MAX;
+    }
+    if (queue->copied < queue->count) {
+        return tf_mqtt_owed_seq(queue, queue->copied);
+    }
+    return queue->unlisted != 0 ? queue->unlisted : UINT64_MAX;
+}
+
+bool tf_mqtt_cursor_claims_unread(const tf_mqtt_cursor *at)
+{
+    return first_uncopied_entry(at) <= at->last_acked;
+}
+
+/* The first seq that it is owed at QoS 1 or 2, and has no copy of; UINT64_MAX: there is none. */
+static uint64_t first_uncopied(const tf_mqtt_cursor *at)
+{
+    const tf_mqtt_owed *queue = at->queue;
+    for (const tf_mqtt_flight *flight = NULL; (flight = tf_mqtt_flight_next(at, flight)) != NULL;) {
+        if (!flight->has_copy) {
+            return flight->seq;
+        }
+    }
+    if (!tf_mqtt_cursor_claims_unread(at)) {
+        return UINT64_MAX;
+    }
+    if (queue == NULL) {
+        return at->next;
+    }
+    for (size_t i = queue->copied; i < queue->count; i++) {
+        if (tf_mqtt_owed_is_acked(queue, i)) {
+            return tf_mqtt_owed_seq(queue, i);
+        }
+    }
+    return queue->unlisted != 0 && queue->unlisted <= at->last_acked ? queue->unlisted : UINT64_MAX;
+}
+
+uint64_t tf_mqtt_cursor_claim(const tf_mqtt_cursor *at)
+{
+    if (!at->backlog->is_durable) {
+        return UINT64_MAX;
+    }
+    return at->unsaved_from != 0 ? tf_min(at->unsaved_from, first_uncopied(at)) : first_uncopied(at);
+}
+
+uint64_t tf_mqtt_cursor_owed_count(const tf_mqtt_cursor *at)
+{
+    const uint64_t listed = at->queue == NULL ? 0 : at->queue->count;
+    const uint64_t unlisted = at->queue == NULL ? at->next : at->queue->unlisted;
+    return tf_mqtt_cursor_flight_count(at) + listed + (unlisted != 0 ? tf_excess(at->last + 1, unlisted) : 0);
+}
+
+bool tf_mqtt_cursor_is_sparse(const tf_mqtt_cursor *at)
+{
+    const uint64_t held = tf_excess(at->feed->next, first_uncopied(at));
+    return at->queue != NULL && tf_excess(tf_mqtt_cursor_owed_count(at), at->queue->copies) <= held / SPARSE_SHARE;
+}
+
+uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed)
+{
+    uint64_t first = feed->next;
+    for (const tf_mqtt_cursor *at = NULL; (at = tf_mqtt_cursors_next(backlogs, at)) != NULL;) {
+        if (at->feed == feed) {
+            first = tf_min(first, tf_mqtt_cursor_claim(at));
+        }
+    }
+    return first;
+}
+
+const tf_mqtt_backlog *tf_mqtt_backlogs_next_debt(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed,
+                                                  const void **position, tf_session_debt *out)
+{
+    const tf_mqtt_cursor *at = *position;
+    do {
+        at = tf_mqtt_cursors_next(backlogs, at);
+    } while (at != NULL && at->feed != feed);
+    if (at == NULL) {
+        return NULL;
+    }
+    *position = at;
+    const tf_mqtt_channel *channel = tf_mqtt_channel_find(backlogs, feed);
+    *out =
+        (tf_session_debt){.name = at->backlog->name,
+                          .first = tf_mqtt_cursor_claim(at),
+                          .messages = tf_mqtt_cursor_owed_count(at),
+                          .unseen = feed->next,
+                          .is_reader = at->is_kept && at->backlog->is_durable,
+                          .is_sparse = tf_mqtt_cursor_is_sparse(at) && (channel == NULL || !channel->round.lacks_room),
+                          .lacks_right = at->awaits_right && at->backlog->is_online,
+                          .is_online = at->backlog->is_online};
+    out->has_passed = at->backlog->is_durable && tf_min(out->first, feed->next) > at->kept_from;
+    out->reads_until = out->is_online ? at->backlog->reads_until : 0;
+    out->fits_queue = out->messages <= backlogs->broker->limits.max_queued;
+    return at->backlog;
+}
