@@ -5,22 +5,14 @@
 
 #define SPARSE_SHARE 16u /* copies take memory, so they must free much more than they take */
 
-/* The first unread seq without a copy, at any QoS; UINT64_MAX: there is none. */
-static uint64_t first_uncopied_entry(const tf_mqtt_cursor *at)
+bool tf_mqtt_cursor_claims_unread(const tf_mqtt_cursor *at)
 {
     const tf_mqtt_owed *queue = at->queue;
     if (queue == NULL) {
-        return tf_mqtt_cursor_has_unread(at) ? at->next : UINT64_MAX;
+        return tf_mqtt_cursor_has_unread(at);
     }
-    if (queue->copied < queue->count) {
-        return tf_mqtt_owed_seq(queue, queue->copied);
-    }
-    return queue->unlisted != 0 ? queue->unlisted : UINT64_MAX;
-}
-
-bool tf_mqtt_cursor_claims_unread(const tf_mqtt_cursor *at)
-{
-    return first_uncopied_entry(at) <= at->last_acked;
+    const uint64_t first = queue->copied < queue->count ? tf_mqtt_owed_seq(queue, queue->copied) : queue->unlisted;
+    return first != 0 && first <= queue->last_acked;
 }
 
 /* The first seq that it is owed at QoS 1 or 2, and has no copy of; UINT64_MAX: there is none. */
@@ -43,7 +35,7 @@ static uint64_t first_uncopied(const tf_mqtt_cursor *at)
             return tf_mqtt_owed_seq(queue, i);
         }
     }
-    return queue->unlisted != 0 && queue->unlisted <= at->last_acked ? queue->unlisted : UINT64_MAX;
+    return queue->unlisted != 0 && queue->unlisted <= queue->last_acked ? queue->unlisted : UINT64_MAX;
 }
 
 uint64_t tf_mqtt_cursor_claim(const tf_mqtt_cursor *at)
@@ -51,7 +43,8 @@ uint64_t tf_mqtt_cursor_claim(const tf_mqtt_cursor *at)
     if (!at->backlog->is_durable) {
         return UINT64_MAX;
     }
-    return at->unsaved_from != 0 ? tf_min(at->unsaved_from, first_uncopied(at)) : first_uncopied(at);
+    const bool has_unsaved = at->queue != NULL && at->queue->unsaved_from != 0;
+    return has_unsaved ? tf_min(at->queue->unsaved_from, first_uncopied(at)) : first_uncopied(at);
 }
 
 uint64_t tf_mqtt_cursor_owed_count(const tf_mqtt_cursor *at)

@@ -53,8 +53,8 @@ static bool copy_message(step *s, tf_mqtt_cursor *at, uint64_t seq)
             return false;
         }
     }
-    if (at->unsaved_from == 0 || seq < at->unsaved_from) {
-        at->unsaved_from = seq;
+    if (at->queue->unsaved_from == 0 || seq < at->queue->unsaved_from) {
+        at->queue->unsaved_from = seq;
     }
     channel->round.has_unsaved = true;
     s->copies++;
@@ -138,8 +138,8 @@ void tf_mqtt_copies_saved(tf_mqtt_channel *channel)
     }
     channel->round.has_unsaved = false;
     for (tf_mqtt_cursor *at = NULL; (at = tf_mqtt_cursors_next(backlogs, at)) != NULL;) {
-        if (at->feed == channel->shelf.feed && at->unsaved_from != 0) {
-            at->unsaved_from = 0;
+        if (at->feed == channel->shelf.feed && at->queue != NULL && at->queue->unsaved_from != 0) {
+            at->queue->unsaved_from = 0;
             if (is_shared) {
                 tf_mqtt_backlog_save_soon(at->backlog);
             }

@@ -18,6 +18,10 @@ typedef struct tf_mqtt_owed {
     size_t capacity;
     uint64_t unlisted; /* the cursor's messages from here on are missing from the list; 0: none are */
 
+    /* See backlog_claims.c. */
+    uint64_t last_acked;   /* no unread message after it is owed at QoS 1 or 2 */
+    uint64_t unsaved_from; /* its first copy that is not committed yet; 0: none */
+
     /* See backlog_trims.c. */
     size_t copied;     /* so many entries at the front hold a copy, and no others do */
     size_t copies;     /* held by entries and flights */

@@ -39,7 +39,7 @@ typedef struct tf_unread_reader {
     uint64_t kept_age_ms; /* a max_age that it holds back; 0: none */
     double kept_ratio;    /* the largest part that it has used of another limit that it holds back */
     bool has_keep_unread; /* it holds the channel. Where that is only the default, a sparse session does not count. */
-    bool is_unprotected; /* keep_for lets messages go that it has not read */
+    bool is_unprotected;  /* keep_for lets messages go that it has not read */
 } tf_unread_reader;
 
 /* It starts zeroed. */

@@ -673,6 +673,14 @@ static void trim_by_retention(size_t channel)
     run_hub();
 }
 
+static void trim_up_to_claims(size_t channel)
+{
+    const tf_slice name = tf_slice_str(channel_names[channel]);
+    tf_mqtt_sessions_foresee_trim(w.broker.sessions, name, UINT64_MAX);
+    tf_hub_resume_trim(w.hub, name, tf_mqtt_sessions_first_owed(w.broker.sessions, name));
+    run_hub();
+}
+
 START_TEST(queues_outlive_retention_and_crashes)
 {
     for (uint64_t seed = 0; seed < seed_count(8); seed++) {
@@ -700,6 +708,37 @@ START_TEST(queues_outlive_retention_and_crashes)
         ck_assert_uint_eq(w.broker.counters.queued_bytes, 0);
         end();
     }
+}
+
+/* No queue could keep more than one message if the trim passed it. */
+START_TEST(trim_up_to_the_claims_loses_nothing_whatever_room_the_copies_have)
+{
+    bool has_copied = false;
+    for (uint64_t seed = 0; seed < seed_count(12); seed++) {
+        begin(seed, 6);
+        w.broker.limits.max_queued = 1;
+        w.broker.limits.queued_bytes = seed % 2 == 0 ? 1u << 20 : 1000;
+        w.has_retention = true;
+        subscribe_all(0, 2, SHARED, 1);
+        for (size_t i = 1; i <= 2000; i++) {
+            random_step(seed % 4 != 0);
+            if (i % 250 == 0) { /* an absent session is not owed QoS 0 */
+                expect_all_delivered();
+                disconnect(&clients[2 + below(4)]);
+                for (size_t count = 0; count < 80; count++) {
+                    publish(i / 250 % CHANNELS, count < 3 ? 1 : 0, false);
+                }
+            }
+            if (i % 10 == 0) {
+                trim_up_to_claims(below(CHANNELS));
+            }
+            has_copied |= w.broker.counters.queued_bytes > 0;
+            ck_assert_uint_le(w.broker.counters.queued_bytes, w.broker.limits.queued_bytes);
+        }
+        expect_all_delivered();
+        end();
+    }
+    ck_assert(has_copied);
 }
 
 START_TEST(sessions_that_return_together_share_a_few_readers)
@@ -785,6 +824,7 @@ int main(void)
 {
     const TTest *const tests[] = {subscribers_get_what_the_model_owes_them,
                                   queues_outlive_retention_and_crashes,
+                                  trim_up_to_the_claims_loses_nothing_whatever_room_the_copies_have,
                                   sessions_that_return_together_share_a_few_readers,
                                   high_priority_overtakes_a_backlog_and_does_not_starve_it,
                                   sessions_without_messages_cause_no_writes,
