@@ -105,7 +105,7 @@ class Vehicle(Guest):
         """With the example file of the installed release."""
         example = self.run("twofold example vehicle")
         config = re.sub(r"(?m)^options = .*", f"options = {UPLINKS}", example).replace("TICKET", self.ticket)
-        self.save(CONFIG, re.sub(r"(?m)^# keep_for", "keep_for", config) + MQTT)
+        self.save(CONFIG, config + MQTT)
         self.save("/etc/default/twofold", "TWOFOLD_FALLBACK=yes\n")
         self.as_user(manual.block("enable --now twofold\n") + "sudo systemctl restart twofold")
         self.wait_for("twofold pub local up/started yes")
