@@ -127,7 +127,7 @@ def measure_resume(depot: Depot) -> None:
     with depot.step("Subscribe to the last message of all channels"):
         sub = depot.spawn("sub", depot.relay.uri, "cars/*", "--from", "last", "--durable", "b", "--timeout", HANG)
         receive(sub, CHANNELS)
-    depot.wait_for(f"(SELECT count(*) >= {CHANNELS} FROM twofold.cursor)")
+    depot.wait_for(f"(SELECT count(*) >= {CHANNELS} FROM twofold.cursor WHERE name = 'b')")
     depot.relay.process.kill()
     history.append(depot.server, 1)
     depot.restart()
