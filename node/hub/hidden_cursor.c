@@ -111,6 +111,11 @@ int64_t tf_first_contact_decode(const tf_store_cursor *note)
     return note->moved_ms;
 }
 
+tf_store_cursor tf_membership_encode(void)
+{
+    return (tf_store_cursor){.next = 1};
+}
+
 tf_store_cursor tf_pull_beginning_encode(tf_pull_beginning beginning)
 {
     return (tf_store_cursor){.epoch = beginning.epoch, .next = beginning.seq, .moved_ms = beginning.head_time_ms};

@@ -101,6 +101,9 @@ typedef struct tf_pull_beginning {
 tf_store_cursor tf_pull_beginning_encode(tf_pull_beginning beginning);
 tf_pull_beginning tf_pull_beginning_decode(const tf_store_cursor *note);
 
+/* A key has been a member of this node's group. Only the note's existence is read. */
+tf_store_cursor tf_membership_encode(void);
+
 /* -- notes for tf_hub_note_raise ----------------------------------------------------------------------------------- */
 
 /* The messages that were deleted before they were pushed to a peer. */

@@ -25,6 +25,11 @@ bool tf_hub_is_in_group(const tf_hub *hub)
     return hub->member_names->group != NULL;
 }
 
+bool tf_hub_members_has_left(const tf_hub *hub, const tf_node_id *key)
+{
+    return tf_hub_is_in_group(hub) && hub->member_names->group->has_left(hub->member_names->ctx, key);
+}
+
 static bool is_program_of_member(const tf_port *port)
 {
     return tf_hub_is_in_group(port->hub) && port->conn->config.is_local && !port->config.limited;

@@ -18,6 +18,8 @@ typedef struct tf_hub_group {
     bool (*find_object)(void *ctx, tf_slice name, tf_member_object *out);
     /* The answer of ~members, valid until the next call. Empty: out of memory. */
     tf_slice (*list_members)(void *ctx);
+    /* The key was a member, and the list that applies lacks it. */
+    bool (*has_left)(void *ctx, const tf_node_id *key);
 } tf_hub_group;
 
 /* The table is borrowed. NULL: the node is in no group. */
@@ -28,6 +30,7 @@ void tf_hub_set_group(tf_hub *hub, const tf_hub_group *group, void *ctx);
 bool tf_hub_members_init(tf_hub *hub);
 void tf_hub_members_free(tf_hub *hub);
 bool tf_hub_is_in_group(const tf_hub *hub);
+bool tf_hub_members_has_left(const tf_hub *hub, const tf_node_id *key);
 /* The object behind ~members. TF_LOCAL_NONE: for this caller, the name is an ordinary one. */
 tf_local tf_hub_members_find_list(const tf_port_call *call, tf_slice name);
 /* False: likewise. */

@@ -6,6 +6,7 @@
 #include "node/base/name.h"
 #include "node/hub/hidden_cursor.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_members.h"
 #include "node/hub/lazy_cursor.h"
 #include "proto/amounts.h"
 
@@ -230,7 +231,8 @@ void tf_hub_set_succession(tf_hub *hub, const tf_hub_succession *succession, voi
 
 bool tf_readers_is_gone(const tf_hub *hub, const tf_node_id *owner)
 {
-    return hub->succession != NULL && hub->succession->has_retired(hub->succession_ctx, owner);
+    return tf_hub_members_has_left(hub, owner) ||
+           (hub->succession != NULL && hub->succession->has_retired(hub->succession_ctx, owner));
 }
 
 bool tf_readers_is_addressee(const tf_hub *hub, tf_slice channel, const tf_node_id *key)

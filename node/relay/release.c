@@ -43,6 +43,12 @@ void tf_release_command(const tf_front_host *host, const tf_unread_reader *reade
     if (reader->kind == TF_CLAIM_PUSH) {
         (void)snprintf(out, TF_LOG_VALUE_MAX, "twofold reload --data '%s'  # first remove the push from the bridge %s",
                        data, reader->name);
+    } else if (reader->kind == TF_CLAIM_MEMBER && reader->name[0] == '\0') {
+        (void)snprintf(out, TF_LOG_VALUE_MAX,
+                       "twofold reload --data '%s'  # first remove keep_unread or the group from the file", data);
+    } else if (reader->kind == TF_CLAIM_MEMBER) {
+        (void)snprintf(out, TF_LOG_VALUE_MAX, "twofold peer rm %s'%s'  # on the group's relay",
+                       reader->name[0] == '-' ? "-- " : "", reader->name);
     } else if (reader->kind == TF_CLAIM_SESSION) {
         (void)snprintf(out, TF_LOG_VALUE_MAX, "twofold channel forget-session --data '%s' %s", data, reader->name);
     } else {

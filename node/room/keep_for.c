@@ -40,6 +40,7 @@ static bool always_holds(const tf_claim *claim)
         return claim->session.is_shared;
     case TF_CLAIM_NONE:
     case TF_CLAIM_PUSH:
+    case TF_CLAIM_MEMBER:
     case TF_CLAIM_MQTT:
         return true;
     }

@@ -301,9 +301,6 @@ def test_examples_and_their_recipes_pass_check_in_silence(world):
     for name, text in files.items():
         assert findings(world, text) == [], name
         assert findings(world, re.sub(r"(?m)^# (?=\[|\w+ = )", "", text)) == [], name
-    for name in "member", "robot", "keeper":
-        kept = files[name].replace("max_age = 30d\n", "max_age = 30d\nkeep_unread = yes\n")
-        assert findings(world, kept) == [], name
     recipes = [block for block in manual.blocks() if re.search(r'(?m)^\[channel "', block.text)]
     assert recipes
     for block in recipes:

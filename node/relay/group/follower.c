@@ -204,7 +204,7 @@ static bool is_for(const tf_group_follower *f, const tf_config *config)
     return tf_target_has_relay(&relay->uri, &f->source.key);
 }
 
-static bool applies(const tf_group_follower *f, const tf_config *config)
+bool tf_group_follower_applies(const tf_group_follower *f, const tf_config *config)
 {
     return is_for(f, config) && tf_group_list_has(&f->list, tf_node_get_id(f->host->node));
 }
@@ -212,7 +212,7 @@ static bool applies(const tf_group_follower *f, const tf_config *config)
 tf_group_list tf_group_follower_others(const tf_group_follower *f, const tf_config *config)
 {
     tf_group_list others = {.count = 0};
-    const size_t count = applies(f, config) ? f->list.count : 0;
+    const size_t count = tf_group_follower_applies(f, config) ? f->list.count : 0;
     for (size_t i = 0; i < count; i++) {
         if (!tf_node_id_eq(&f->list.members[i].key, tf_node_get_id(f->host->node))) {
             others.members[others.count++] = f->list.members[i];
@@ -233,7 +233,7 @@ const char *tf_group_follower_refusal(const tf_group_follower *f)
 
 tf_group_state tf_group_follower_state(const tf_group_follower *f, char reason[TF_WHY_MAX])
 {
-    const bool is_listed = applies(f, f->host->config);
+    const bool is_listed = tf_group_follower_applies(f, f->host->config);
     reason[0] = '\0';
     if (f->refusal != NULL) {
         (void)tf_why(reason, "%s", f->refusal);

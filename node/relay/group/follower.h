@@ -15,7 +15,9 @@ void tf_group_follower_free(tf_group_follower *f); /* NULL is fine */
 void tf_group_follower_restart(tf_group_follower *f);
 void tf_group_follower_stop(tf_group_follower *f);
 
-/* The other members. There are none if the list is of another group or relay than `config`, or lacks this node. */
+/* False if there is no list, or it is of another group or relay than `config`, or it lacks this node. */
+bool tf_group_follower_applies(const tf_group_follower *f, const tf_config *config);
+/* The other members. There are none unless the list applies. */
 tf_group_list tf_group_follower_others(const tf_group_follower *f, const tf_config *config);
 
 typedef enum tf_group_state {
