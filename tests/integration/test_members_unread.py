@@ -242,6 +242,72 @@ def test_writer_relies_on_a_keeper_only_once_that_has_keep_unread(site):
     check_has(bob.start(), MESSAGES, "waits")
 
 
+def start_released(site, *names):
+    """The writer, the reader and the keeper. Those with these names run the last release and its files."""
+    members = start_with_keeper(site)
+    store = site.member_file[site.member_file.index("[store]"):]
+    for member in members:
+        if member.name in names:
+            member.config = with_keeper(released_file(site, "keeper" if member.name == "keeper" else "member") + store)
+            member.binary = releases.binary(site.world)
+            member.start()
+    return members
+
+
+@lib.long
+@on_site()
+def test_keeper_holds_messages_between_members_of_the_last_release(site):
+    ann, bob, keeper = start_released(site, "ann", "bob")
+    stop(bob)
+    hand_over(ann, MESSAGES, "waits")
+    stop(ann)
+    pass_days(keeper, 70)
+    check_has(bob.start(), MESSAGES, "waits")
+
+
+@lib.long
+@on_site()
+def test_writer_does_not_rely_on_a_keeper_of_the_last_release(site):
+    ann, bob, keeper = start_released(site, "keeper")
+    keeper.reload(with_keeper(site.keeper_file()))
+    stop(bob)
+    hand_over(ann, MESSAGES, "waits")
+    stop(keeper)
+    pass_days(ann, 70)
+    check_has(bob.start(), MESSAGES, "waits")
+
+
+@lib.long
+@on_site()
+def test_key_that_left_before_the_upgrade_holds_nothing(site):
+    ann, bob = Member(site, "ann"), Member(site, "bob")
+    ann.binary, ann.clock = releases.binary(site.world), ann.control_clock()
+    write(ann.start(), MESSAGES, "earlier")
+    check_has(bob.start(), MESSAGES, "earlier")
+    stop(bob)
+    write(ann, [*MESSAGES, "all/new"], "unread")
+    site.east.command("peer", "rm", "bob")
+    ann.wait_sees()
+    stop(ann)
+    ann.binary = lib.TWOFOLD
+    pass_days(ann.start(), 70)
+    wait_released(ann, [*MESSAGES, "all/new"])
+
+
+@on_site()
+def test_removed_member_that_has_fetched_nothing_holds_nothing_after_a_restart(site):
+    ann, bob = start_pair(site)
+    ann.wait_sees(bob="lan")
+    stop(bob)
+    write(ann, MESSAGES, "unread")
+    site.east.command("peer", "rm", "bob")
+    ann.wait_sees()
+    site.east.kill()
+    stop(ann)
+    pass_days(ann.start(), 70)
+    wait_released(ann, MESSAGES)
+
+
 @on_site()
 def test_node_without_its_list_deletes_nothing(site):
     ann, bob = start_pair(site)
@@ -258,4 +324,5 @@ def test_node_without_its_list_deletes_nothing(site):
     check_has(bob.start(), MESSAGES, "waits")
 
 
+releases.allow_build_time(globals())
 lib.main(globals())
