@@ -229,6 +229,41 @@ def test_writer_leaves_to_the_keeper_what_that_holds_for_the_reader(site):
     check_has(bob.start(), MESSAGES, "kept", "only here", "last")
 
 
+def leave_gap_at_the_writer(site):
+    """Only the keeper has "kept", and it is off. Bob knows one of the channels, and has returned."""
+    ann, bob, keeper = start_with_keeper(site)
+    ann.publish("to/bob", "earlier")
+    assert bob.read("inbox/ann", 1) == ["earlier"]
+    stop(bob)
+    hand_over(ann, MESSAGES, "kept")
+    stop(keeper)
+    pass_days(ann, 70)
+    wait_released(ann, MESSAGES)
+    write(ann.start(), MESSAGES, "new")
+    until(bob.start().group, lambda group: "waits for a keeper" in str(group["warnings"]))
+    ann.publish("all/other", "is not delayed")
+    assert bob.read("from/ann/other", 1) == ["is not delayed"]
+    return bob, keeper
+
+
+@on_site()
+def test_reader_that_meets_the_writer_first_waits_for_the_keeper(site):
+    bob, keeper = leave_gap_at_the_writer(site)
+    bob.clock.passed_s += 3600
+    keeper.start()
+    assert bob.read("inbox/ann", 3) == ["earlier", "kept", "new"]
+    check_has(bob, PUBLIC | {"to/bob/files": "private/ann/files"}, "kept", "new")
+
+
+@on_site()
+def test_reader_continues_once_a_lost_keeper_is_removed(site):
+    bob, _ = leave_gap_at_the_writer(site)
+    site.east.command("peer", "rm", "keeper")
+    assert bob.read("inbox/ann", 2) == ["earlier", "new"]
+    check_has(bob, PUBLIC, "new")
+    assert "inbox/ann has missed 1 message" in str(bob.group()["warnings"])
+
+
 @on_site()
 def test_writer_relies_on_a_keeper_only_once_that_has_keep_unread(site):
     old_file = released_file(site, "keeper") + site.member_file[site.member_file.index("[store]"):]
