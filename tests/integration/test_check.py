@@ -69,11 +69,10 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
     limit = "[limits]\nmetered_bytes = 450MB\n"
     for name in "depot", "vehicle", "mqtt-depot", "mqtt-vehicle":
         assert check(world, re.sub(r"(?m)^# (?=\[|\w+ = )", "", example(name)), OK) == [], name
-    finding, = check(world, example("mqtt-vehicle").replace("max_age = 365d", "") + limit, OK)
-    assert '"up/data" for 31 days' in finding["text"], finding
+    assert check(world, example("mqtt-depot").replace("max_age = 3650d", ""), OK) == []
     wider = '[channel "fleet/*"]\nwrite = group:cars\n[channel "mqtt"]'
     rows = [("mqtt-depot", "max_age = 3650d", "max_age = 7d", '"settings"', "max_age = 3650d"),
-            ("mqtt-depot", "max_age = 3650d", "", '"settings"', "start = all"),
+            ("mqtt-vehicle", "\n# With start", f"max_age = 30d\n{limit}#", '[bridge "fleet"]', "31 days"),
             ("mqtt-vehicle", "\nstart = all", "", '"settings"', "start = all"),
             ("mqtt-vehicle", "\npush =", "\npull = all cmd\npush =", '"all"', "without commands"),
             ("mqtt-vehicle", "\npush =", "\npull = all* cmd\npush =", '"all*"', "into a new channel of their own"),

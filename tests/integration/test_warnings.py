@@ -245,12 +245,15 @@ def test_limit_that_hides_keep_unread_is_reported(world):
     files = examples(world)
     for name, pattern, first in (("depot", "cars/*", "cars/{peer}/*"), ("depot", "*", "cars/{peer}/*"),
                                  ("mqtt-depot", "fleet/*", "fleet/data"), ("mqtt-depot", "*", "cmd/{peer}")):
-        text = files[name].replace("keep_unread = yes\n", "") + f'[channel "{pattern}"]\nkeep_unread = yes\n'
+        text = files[name].replace("keep_unread = yes\n", "").replace("max_age = 7d\n", "")
+        text += f'[channel "{pattern}"]\nkeep_unread = yes\n'
         words = f'[channel "{first}"] hides the keep_unread of [channel "{pattern}"]'
         assert words in str(findings(world, text)), words
     later = '[channel "a/*"]\nkeep_unread = yes\nmax_age = 1d\n'
     for limit in "max_age = 1m", "max_bytes = 1MB", "max_count = 5":
         check_one_finding(world, f'[channel "*/b"]\n{limit}\n{later}', "hides the keep_unread")
+    topic = '[topic "t"]\nchannel = a/b\n[channel "a/b"]\ndedup_age = 1d\n'
+    assert findings(world, f"[mqtt]\naddress = 127.0.0.1:1\nanonymous = yes\n{topic}{later}") == []
     for first in ('"a/b"]\nmax_age = 1m\nkeep_unread = no', '"a/b"]\nmax_age = 1m\nkeep_unread = yes',
                   '"a/b"]\ndedup_age = 1d', '"a/b"]\npriority = low', '"b/*"]\nmax_age = 1m'):
         assert findings(world, f"[channel {first}\n{later}") == [], first
@@ -264,13 +267,12 @@ def test_values_that_are_probably_misunderstood_are_named(world):
             ("member", "eth*,en*,wl*", "no", '"no" is taken as the name of an interface', OK),
             ("member", "any, {peer}", "any, {peer}, group:keepers", "write keepers, without group:", OK),
             ("robot", "call = api/*", "call = api/", "write api/*", OK),
-            ("vehicle", "push =", "max_age = 1y\npush =", "only to channels that MQTT publishes to", OK),
             ("depot", "read = group:ops", "read = gateway", "for an enrolled peer, write group:NAME", BAD_CONFIG),
-            ("mqtt-depot", "= 60d", "= never", "w and y also work, so write 100y", BAD_CONFIG),
-            ("mqtt-vehicle", "\nmax_age = 365d", "\nmax_age = never", "write 100y", BAD_CONFIG)):
+            ("mqtt-depot", "[mqtt]", "[mqtt]\nsession_expiry = never", "w and y also work, so write 100y", BAD_CONFIG),
+            ("mqtt-vehicle", "\npush =", "\nmax_age = never\npush =", "write 100y", BAD_CONFIG)):
         found = findings(world, files[name].replace(old, new), status)
         assert words in "\n".join(found), (new, found)
-    assert findings(world, files["mqtt-depot"].replace("= 60d", "= 100y")) == []
+    assert findings(world, files["mqtt-depot"].replace("[mqtt]", "[mqtt]\nsession_expiry = 100y")) == []
 
 
 def test_key_may_be_repeated_with_an_equal_value(world):
@@ -308,7 +310,7 @@ def test_examples_and_their_recipes_pass_check_in_silence(world):
         for name in re.findall(r">> ([\w-]+)\.conf", block.text) or ["vehicle", "depot"]:
             result = world.twofold("check", "-c", world.write("recipe.conf", files.get(name, "") + sections))
             result.wait()
-            words = "never applies|hides the keep_unread|is taken as|applies only"
+            words = "never applies|hides the keep_unread|is taken as"
             assert not re.search(words, result.err.text()), f"{block.place}: {result.err.text()}"
 
 
