@@ -307,7 +307,7 @@ def test_examples_and_their_recipes_pass_check_in_silence(world):
     assert recipes
     for block in recipes:
         sections = "".join(re.findall(r'(?m)^\[channel ".*\n(?:\w+ = .*\n)*', block.text))
-        for name in re.findall(r">> ([\w-]+)\.conf", block.text) or ["vehicle", "depot"]:
+        for name in re.findall(r"> ([\w-]+)\.conf", block.text) or ["vehicle", "depot"]:
             result = world.twofold("check", "-c", world.write("recipe.conf", files.get(name, "") + sections))
             result.wait()
             words = "never applies|hides the keep_unread|is taken as"
