@@ -123,7 +123,7 @@ bool tf_mqtt_copies_make(tf_mqtt_channel *channel)
     const bool is_done = round->lacks_room || (s.reads == 0 && s.copies < COPIES_PER_RUN);
     if (is_done && s.copies == 0) {
         round->copied_at = backlogs->broker->now;
-        round->foreseen = round->has_unsaved ? round->foreseen : 0;
+        round->foreseen = round->has_unsaved || tf_mqtt_pass_is_due(&channel->pass) ? round->foreseen : 0;
     }
     return is_done;
 }

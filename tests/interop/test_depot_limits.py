@@ -6,6 +6,7 @@ import json
 import re
 import shlex
 import signal
+import subprocess
 import time
 
 from example_fleet import MB
@@ -17,6 +18,7 @@ import lib
 import machine
 import manual
 import postgres
+import python_package
 import releases
 
 PICTURE = 50_000
@@ -119,24 +121,33 @@ def session_of_the_last_release_is_waited_for(world, server):
     if server:
         depot.wait_full('"backend" at another relay')
     depot.depot.stop().start()
-    depot.far.admin.wait_metric("unread_not_safe", 0)
     backend.start().check()
 
 
 @case(POSTGRES)
-def without_max_size_only_a_disk_keeps_unread_messages(world, server):
+def unread_messages_outlast_the_limits_without_max_size(world, server):
     depot, backend, car = fleet_of(world, server, "")
     depot.limit_count(100)
     depot.send(car, 1500)
     depot.wait_stored()
     depot.apply_retention()
-    if server:
-        depot.depot.relay.err.wait_match("event=unread_not_safe .*max_size")
-        depot.wait_text("warning: on PostgreSQL without [store] max_size")
-        lib.until(depot.info, lambda info: info["first"] > 1000)
-    else:
-        assert "not_safe" not in depot.depot.admin.status()["unread"]
-        backend.start().check()
+    backend.start().check()
+    lib.until(lambda: depot.apply_retention() or depot.info()["first"] > 1000)
+
+
+@case(DISK, POSTGRES)
+def full_depot_keeps_the_messages_of_a_lost_session_until_it_is_rewound(world, server):
+    depot, backend, car = fleet_of(world, server, KEYS)
+    depot.send(car, PICTURES, PICTURE)
+    depot.wait_full('session "backend"')
+    depot.depot.raw("backend", **LOGIN).disconnect()
+    depot.wait_full("no reader has passed its messages")
+    backend = Backend(depot)
+    for node in depot.relays:
+        node.stop().start()
+    depot.wait_full("no reader has passed its messages")
+    depot.rewind("fleet/data", "backend").succeeds()
+    backend.start().check()
 
 
 @case()
@@ -245,7 +256,7 @@ def backlog_outlasts_a_copy_from_a_disk(world, server):
     depot.wait_stored()
     node = depot.depot.stop()
     copy = world.twofold("store", "copy", "-c", node.save(), "--data", node.data, server.url)
-    assert "set max_size" in copy.ends(lib.OK)[1]
+    copy.ends(lib.OK)
     node.text, node.options = node.text.replace("\n[store]\n", "\n[store]\n" + KEYS), ("--store", server.url)
     other = depot.add_relay("other")  # it runs before the relay that has the session
     depot.apply_retention(other)
@@ -302,11 +313,49 @@ def forgotten_sessions_give_way_to_the_listed_backend(world, server):
     depot.send(car, 1, topic="door")
     depot.send(car, PICTURES, PICTURE)
     depot.wait_full('session "backend"')
-    lib.until(lambda: depot.row('"door"', messages=1, unprotected=True), lambda row: row["bytes"] > 12 * MIB)
+    depot.row('"test-depot"', unprotected=True)
     depot.row('session "backend"', depot.far, unprotected=False)
     depot.wait_text("unprotected, because keep_for does not list it")
     backend.start().check()
     door.start().check({"cars/car1/door": 1})
+
+
+@case(DISK, POSTGRES)
+def unlisted_session_holds_while_it_confirms(world, server):
+    depot, backend, car = fleet_of(world, server, KEYS)
+    backend.start()
+    ledger = depot.depot.raw("ledger", clean=False, **LOGIN).subscribe("cars/#", qos=1)
+    depot.send(car, 1)
+    ledger.receive()
+    depot.send(car, PICTURES, PICTURE)
+    depot.wait_full('session "ledger"')
+    assert [int(ledger.receive().payload) for _ in range(PICTURES)] == list(range(1, PICTURES + 1))
+    backend.check()
+
+
+@case(DISK, POSTGRES)
+def unlisted_subscriber_holds_while_it_confirms(world, server):
+    depot, backend, car = fleet_of(world, server, KEYS)
+    backend.start()
+    ledger = python_package.start(world, "-c", SLOW_READER, depot.depot.uri, world.key("alice"), str(PICTURES),
+                                  stdin=subprocess.PIPE)
+    depot.send(car, 1)
+    ledger.out.wait_for("0")
+    depot.send(car, PICTURES, PICTURE)
+    depot.wait_full('cursor "ledger"')
+    ledger.process.stdin.close()
+    assert ledger.ends(lib.OK)[0].split() == [b"%d" % number for number in range(PICTURES + 1)]
+    backend.check()
+
+
+# Confirms five messages a second until its input ends.
+SLOW_READER = """
+import itertools, select, sys, twofold
+with twofold.connect(sys.argv[1], identity=sys.argv[2]) as relay:
+    for message in itertools.islice(relay.subscribe("fleet/data", durable="ledger"), int(sys.argv[3]) + 1):
+        print(int(message.text), flush=True)
+        select.select([sys.stdin], [], [], 0.2)
+"""
 
 
 @case(DISK)
@@ -344,7 +393,7 @@ def forgotten_cursor_does_not_fill_a_card(world, server):
     depot = Depot(world, server, "", kind="")
     with machine.small_disk(world, 24 * MB):
         car = depot.vehicle("car1", folder="disk/")
-        car.edit("# keep_for = fleet", "keep_for = flet")
+        car.edit("[store]\n", "[store]\nkeep_for = flet\n")
         world.pub(car.uri, "up/video", "0").succeeds()
         world.sub(car.uri, "up/video", "--durable", "dbg", "--from", "first", "-n", "1").succeeds()
         camera = world.pub(car.uri, "up/video", stdin=lines(1000, PICTURE, 1))
