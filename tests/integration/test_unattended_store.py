@@ -138,7 +138,7 @@ def test_mqtt_session_keeps_its_messages(world):
     sub = [field.tool("mosquitto_sub"), *at, "-c", "-i", "sleeper"]
     field.run(*sub, "-E")
     world.programs.append(lib.Program(["mosquitto_pub", *at, "-m", "x" * 20000, "--repeat", "70"]))
-    fleet.wait_held("up/mqtt waits for an MQTT session")
+    fleet.wait_held('up/mqtt waits for the offline MQTT session "sleeper"')
     assert fleet.first("up/mqtt") == 1
     assert field.run(*sub, "-C", "70", "-F", "%l").split() == ["20000"] * 70
 

@@ -114,18 +114,18 @@ def test_channel_is_the_queue_beyond_max_queued(world):
     relay.stop()
 
 
-def test_largest_queue_gives_way_at_the_total_limit(world):
+def test_copies_end_at_the_total_limit_and_none_is_evicted(world):
     relay = clients.Relay(world, config("queued_bytes = 100KiB"))
-    leave(relay, "greedy", "big")
+    leave(relay, "first", "big")
     leave(relay, "car", "cmd/car")
-    send(relay.raw(), [("big", str(n).ljust(10000)) for n in range(20)])
+    send(relay.raw(), [("big", str(n).ljust(10000)) for n in range(8)])
     evict(relay)
     send(relay.raw(), [("cmd/car", str(n).ljust(5000)) for n in range(6)])
     evict(relay)
     assert 80000 < Admin(world).metrics()["mqtt_queued_bytes"] <= 102400
-    assert [body.strip() for body in drain(relay)] == numbers(6)
-    assert [body.strip() for body in drain(relay, "greedy", "big")] == numbers(6)
-    relay.relay.err.wait_for("event=mqtt_gap client=greedy channel=mqtt messages=14 ")
+    assert [body.strip() for body in drain(relay)] == numbers(3)
+    assert [body.strip() for body in drain(relay, "first", "big")] == numbers(8)
+    relay.relay.err.wait_for("event=mqtt_gap client=car channel=mqtt messages=3 ")
     relay.stop()
 
 

@@ -279,7 +279,7 @@ def fill_tables(relay, rounds, count, size):
 
 def check_tables(world, rounds, count, size):
     with ext4(world, 32_000_000):
-        relay = Relay(world)
+        relay = Relay(world, '[channel "mqtt"]\nmax_bytes = 4MiB')  # the sessions keep copies of what this deletes
         fill_tables(relay, rounds, count, size)
         check_serves(relay)
         assert relay.relay.events("mqtt_not_retained") and relay.relay.events("mqtt_queue_full")

@@ -1,5 +1,4 @@
 """keep_unread with each kind of reader, and how the relay reports and releases the readers that are behind."""
-import os
 import shlex
 import signal
 import subprocess
@@ -267,7 +266,7 @@ def test_absent_worker_holds_only_its_share(world):
 def test_absent_worker_on_postgres_holds_only_its_share(world, start):
     server = start()
     check_absent_worker_holds_only_its_share(
-        Relay(world, LIMITS + KEEP, "--store", server.url, more="[store]\nmax_size = 1GiB"))
+        Relay(world, LIMITS + KEEP, "--store", server.url))
     server.wait_sql("SELECT count(*) FROM twofold.cursor WHERE next > 0 AND length(name) = 21", 0)
 
 
@@ -418,7 +417,7 @@ def test_printed_command_spares_what_a_reader_still_reads(world):
 
 @postgres.with_servers
 def test_printed_command_on_postgres_spares_what_a_reader_still_reads(world, start):
-    check_release_of_a_former_pattern(Relay(world, KEEP, "--store", start().url, more="[store]\nmax_size = 1GiB"))
+    check_release_of_a_former_pattern(Relay(world, KEEP, "--store", start().url))
 
 
 def test_printed_command_spares_a_reader_that_has_returned(world):
@@ -574,14 +573,11 @@ def test_losses_without_keep_unread_are_announced_and_counted_at_the_trim(world)
 
 
 @postgres.with_servers
-def test_postgres_reports_readers_but_keeps_nothing_for_them(world, start):
-    url = start().url
-    relay = Relay(world, "max_count = 160\n" + KEEP, "--store", url)
+def test_losses_on_postgres_are_announced_and_counted_at_the_trim(world, start):
+    relay = Relay(world, "max_count = 160\n", "--store", start().url)
     check_losses_are_announced_and_counted_at_the_trim(relay)
     relay.subscribe_once("c", "billing")
     lib.until(lambda: relay.put("t", "newer", channel="c") or relay.admin.metrics()["unread_seconds"] >= 2)
-    os.chmod(world.write("pg.conf", f'[store]\nkind = postgres\nurl = {url}\n[channel "c"]\n{KEEP}'), 0o600)
-    assert "keep_unread only reports" in world.twofold("check", "-c", "pg.conf").ends(lib.OK)[1]
 
 
 SECTION = '[topic "cars/{sender}/#"]\nmin_qos = 1\nchannel = data\n'
