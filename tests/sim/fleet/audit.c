@@ -1,7 +1,7 @@
 /* After a shift has settled: reads the channels of the depot and the vehicles, and accounts for every acked message. */
 #include "tests/sim/fleet/fleet.h"
 
-#define DEPOT_AGE (30 * DAY)     /* max_age in the manual's file */
+#define DEPOT_AGE (30 * DAY)     /* max_age in depot.conf */
 #define CLONE_ALTERNATIONS 3u    /* fewer could be a rollback */
 #define DETOUR (15 * TF_SECOND)  /* enough to move to another relay, or to give up on a refused message */
 #define PATIENT (90 * TF_SECOND) /* on poor links */
@@ -183,13 +183,15 @@ static void check_delay(const fleet *f, const message *m, circumstances place, t
 /* -- what is missing ----------------------------------------------------------------------------------------------- */
 
 /* Returns the time of arrival, or TF_NEVER. */
-static tf_time check_delivery(const device *d, const message *m, circumstances facts)
+static tf_time check_delivery(const device *d, const message *m)
 {
     const fleet *f = d->fleet;
     const tf_time arrived_at = d->arrivals[m - f->ledger.messages];
     const bool is_owed = d == &f->broker ? m->stream != DEBUG : m->sent_at > d->mqtt.subscribed_at;
     if (arrived_at == 0 && is_owed && traffic_is_for(d, m)) {
-        report(f, NOT_DELIVERED, facts | device_place(d), m);
+        found(NOT_DELIVERED, traffic_circumstances(f, m) | device_place(d), "%s lacks %s",
+              d == &f->broker ? "broker" : d->mqtt.config.name,
+              ledger_describe(&f->ledger, (uint32_t)(m - f->ledger.messages)));
     }
     return arrived_at != 0 ? arrived_at : TF_NEVER;
 }
@@ -198,10 +200,11 @@ static tf_time check_delivery(const device *d, const message *m, circumstances f
 static bool may_be_trimmed(const fleet *f, const message *m, newer after)
 {
     const circumstances given = traffic_circumstances(f, m);
-    if (HAS(given, SHORT_QUEUES) && after.count + RETAINED_TOPICS > SHORT_QUEUE) { /* their copies count too */
+    const bool has_limits = HAS(given, SHORT_QUEUES) && streams[m->stream].channel != MERGED;
+    if (has_limits && after.count + RETAINED_TOPICS > SHORT_QUEUE) { /* their copies count too */
         return true;
     }
-    if (HAS(given, LONG_OUTAGE) && world_now() > m->sent_at + MQTT_AGE) {
+    if (has_limits && HAS(given, LONG_OUTAGE) && world_now() > m->sent_at + SHORT_AGE) {
         return true;
     }
     return m->is_before_restore && f->vehicles[m->vehicle].has_deleted_sent;
@@ -228,6 +231,13 @@ static bool has_given_way(const fleet *f, const message *m)
     return f->shift.was_trimmed[m->name][m->stream] && m->stored_in != 0;
 }
 
+/* Beside keep_unread, the age too deletes only what an earlier audit has checked. */
+static bool is_too_old(const fleet *f, const message *m)
+{
+    const bool has_age = !HAS(f->plan->setup, NO_LIMITS) && f->readers == NULL;
+    return has_age && world_now() > m->sent_at + DEPOT_AGE && (m->stored_in != 0 || HAS(f->plan->setup, SMALL_DEPOT));
+}
+
 static void account_for_push(fleet *f, message *m, newer after)
 {
     const circumstances setup = f->plan->setup;
@@ -235,8 +245,7 @@ static void account_for_push(fleet *f, message *m, newer after)
     const bool exceeds_share = after.bytes >= (uint64_t)DEPOT_SHARE || streams[m->stream].channel == MERGED;
     if (m->stored_in != f->audits && !readers_have_had(f->readers, m)) {
         m->is_written_off = true;
-        const bool is_too_old = f->readers == NULL && world_now() > m->sent_at + DEPOT_AGE;
-        if (is_too_old || has_given_way(f, m) || (HAS(setup, SMALL_DEPOT) && exceeds_share) ||
+        if (is_too_old(f, m) || has_given_way(f, m) || (HAS(setup, SMALL_DEPOT) && exceeds_share) ||
             (m->stored_in == 0 && f->vehicles[m->vehicle].role != MEMBER)) {
             check_loss_to_broker(f, m);
             return;
@@ -250,10 +259,11 @@ static void account_for_push(fleet *f, message *m, newer after)
     } else if (is_of_this_shift(f, m)) {
         tf_time first = TF_NEVER;
         for (EACH_DEPOT(d, f)) {
-            first = tf_time_min(first, check_delivery(&d->backend, m, 0));
+            first = tf_time_min(first, check_delivery(&d->backend, m));
+            (void)check_delivery(&d->logger, m);
         }
         check_delay(f, m, BIT(AT_DEPOT), first);
-        check_delay(f, m, BIT(AT_BROKER), check_delivery(&f->broker, m, 0));
+        check_delay(f, m, BIT(AT_BROKER), check_delivery(&f->broker, m));
     }
 }
 
@@ -261,16 +271,29 @@ static void account_for_push(fleet *f, message *m, newer after)
 static bool may_have_trimmed(const vehicle *v, const message *m)
 {
     const bool has_arrived = v->agent.arrivals[m - v->fleet->ledger.messages] != 0;
-    const bool is_due = v->role == MEMBER && world_now() < m->sent_at + MQTT_AGE;
+    const bool is_due = v->role == MEMBER && world_now() < m->sent_at + COMMAND_AGE;
     return v->has_trimmed_commands && v->name == m->name && (has_arrived || is_due);
+}
+
+/* It was sent to a parked vehicle, and has waited at the depot for too long. */
+static bool is_stale(const fleet *f, const message *m, tf_time arrived_at)
+{
+    const bool is_after_traffic = m->sent_at > f->shift.began_at + BUSY_TIME + TF_SECOND;
+    return is_after_traffic && !IS_RETAINED(m->stream) && arrived_at != TF_NEVER &&
+           arrived_at > m->sent_at + COMMAND_AGE + HOUR;
 }
 
 static void account_for_command(const vehicle *v, const message *m)
 {
     const fleet *f = v->fleet;
     if (m->store == v->store) {
-        check_delay(f, m, BIT(AT_VEHICLE), check_delivery(&v->agent, m, 0));
-    } else if (m->store == 0 && world_now() < m->sent_at + MQTT_AGE) {
+        const tf_time arrived_at = check_delivery(&v->agent, m);
+        check_delay(f, m, BIT(AT_VEHICLE), arrived_at);
+        (void)check_delivery(&v->logger, m);
+        if (is_stale(f, m, arrived_at)) {
+            report(f, EXPIRED_DELIVERED, BIT(AT_VEHICLE), m);
+        }
+    } else if (m->store == 0 && world_now() < m->sent_at + COMMAND_AGE) {
         report(f, NOT_STORED, BIT(AT_VEHICLE), m);
     } else if (m->store == 0 && !v->has_logged_loss) {
         report(f, LOSS_NOT_REPORTED, BIT(AT_VEHICLE), m);
@@ -286,9 +309,7 @@ static void account_for(fleet *f, message *m, newer after)
     }
     if (s->direction == UP) {
         account_for_push(f, m, after);
-        return;
     }
-    const bool is_evictable = HAS(f->plan->setup, SMALL_MQTT) && after.bytes >= (uint64_t)LOCAL_SHARE;
     for (EACH_VEHICLE(v, f)) {
         if (s->direction == DOWN && m->store == 0 && may_have_trimmed(v, m)) {
             m->store = v->store;
@@ -299,7 +320,8 @@ static void account_for(fleet *f, message *m, newer after)
         if (s->direction == DOWN) {
             account_for_command(v, m);
         } else if (m->vehicle == v->index) {
-            check_delay(f, m, BIT(AT_VEHICLE), check_delivery(&v->agent, m, is_evictable ? BIT(BEYOND_RETENTION) : 0));
+            check_delay(f, m, BIT(AT_VEHICLE), check_delivery(&v->agent, m));
+            (void)check_delivery(&v->logger, m);
         }
     }
 }

@@ -74,7 +74,7 @@ __attribute__((format(printf, 3, 4))) static void set(file *f, const char *secti
     add(f, section, line);
 }
 
-static void finish(file *out, const fleet *f, const machine *m)
+static void set_common(file *out, const fleet *f, const machine *m)
 {
     set(out, "node", "data = %s", m->data);
     set(out, "mqtt", "address = 127.0.0.1:%u", MQTT_PORT);
@@ -87,7 +87,6 @@ static void finish(file *out, const fleet *f, const machine *m)
     if (HAS(f->shift.active, RELOAD)) {
         set(out, "topic \"unused/#\"", "channel = unused");
     }
-    world_write_file(m->file, tf_slice_str(out->text));
 }
 
 void files_write_vehicle(const vehicle *v)
@@ -114,8 +113,11 @@ void files_write_vehicle(const vehicle *v)
     set(&out, "channel \"up/alarm\"", "priority = high");
     if (HAS(setup, SHORT_QUEUES)) {
         set(&out, "channel \"up/*\"", "max_count = %u", SHORT_QUEUE);
+        set(&out, "channel \"up/*\"", "max_age = %ud", (unsigned)(SHORT_AGE / DAY));
     }
-    set(&out, "channel \"mqtt\"", "max_age = 7d"); /* its topics are local */
+    if (HAS(setup, NO_LIMITS)) {
+        unset(&out, "channel \"cmd\"", "max_bytes");
+    }
     if (HAS(setup, SMALL_MQTT)) {
         set(&out, "channel \"mqtt\"", "max_bytes = %u", LOCAL_SHARE);
     }
@@ -128,7 +130,9 @@ void files_write_vehicle(const vehicle *v)
     if (v->fleet->is_renamed[v->name]) {
         splice_text(&out, find_section(&out, "bridge \"fleet\"") - strlen("fleet\"]"), strlen("fleet"), "depot");
     }
-    finish(&out, v->fleet, &v->machine);
+    set_common(&out, v->fleet, &v->machine);
+    set(&out, "topic \"#\"", "channel = mqtt"); /* the remaining topics are local */
+    world_write_file(v->machine.file, tf_slice_str(out.text));
 }
 
 /* Shows one channel of every vehicle to MQTT subscribers. */
@@ -193,10 +197,14 @@ void files_write_depot(const depot *d)
         set(&out, "channel \"cars/{peer}/*\"", "max_bytes = %u", DEPOT_SHARE);
         unset(&out, "channel \"cars/{peer}/*\"", "keep_unread");
     }
+    if (HAS(f->plan->setup, NO_LIMITS)) {
+        unset(&out, "channel \"cars/{peer}/*\"", "max_age");
+        unset(&out, "channel \"cars/{peer}/*\"", "keep_unread");
+        unset(&out, "channel \"cmd/{peer}\"", "max_age");
+    }
     if (f->plan->has_readers) {
         set(&out, "channel \"cars/{peer}/*\"", "max_count = %u", READ_KEPT);
         set(&out, "mqtt", "max_queued = 1"); /* or copies would hide a deletion from the sessions */
-        set(&out, "mqtt", "session_expiry = 3650d");
         set(&out, "store", "keep_for = billing, absent");
     }
     if (f->archive != NULL) {
@@ -210,5 +218,6 @@ void files_write_depot(const depot *d)
         close_channels(&out, f->shift.focus->name, "video");
     }
     add_mqtt(&out, f);
-    finish(&out, f, &d->machine);
+    set_common(&out, f, &d->machine);
+    world_write_file(d->machine.file, tf_slice_str(out.text));
 }

@@ -134,12 +134,20 @@ static void on_vehicle_log(void *ctx, const char *line)
 
 /* -- devices ------------------------------------------------------------------------------------------------------- */
 
+/* A logger runs only where no written limit or keep_for may delete its messages. */
+static void switch_logger(device *logger, const machine *m, bool is_safe)
+{
+    const fleet *f = logger->fleet;
+    mqtt_switch(&logger->mqtt, m->relay != NULL && is_safe && !f->plan->has_readers && !f->shift.are_loggers_away);
+}
+
 static void switch_depot_devices(void *ctx)
 {
     depot *d = ctx;
     mqtt_switch(&d->backend.mqtt, d->machine.relay != NULL);
     mqtt_switch(&d->dispatcher.mqtt, d->machine.relay != NULL);
     mqtt_switch(&d->guest.mqtt, d->machine.relay != NULL);
+    switch_logger(&d->logger, &d->machine, !HAS(d->fleet->plan->setup, SMALL_DEPOT));
 }
 
 static void switch_vehicle_devices(void *ctx)
@@ -148,12 +156,17 @@ static void switch_vehicle_devices(void *ctx)
     mqtt_switch(&v->sensors.mqtt, v->machine.relay != NULL);
     mqtt_switch(&v->recorder.mqtt, v->machine.relay != NULL && HAS(v->fleet->plan->setup, SHARED_CARDS));
     mqtt_switch(&v->agent.mqtt, v->machine.relay != NULL && fleet_incident(v->fleet, AGENT_SLEEPS, v->name) == NULL);
+    /* On a shared card it is owed so little that it gets copies. */
+    switch_logger(&v->logger, &v->machine, (v->fleet->plan->setup & (BIT(NO_LIMITS) | BIT(SHARED_CARDS))) != 0);
 }
 
 void fleet_switch_devices(fleet *f)
 {
     mqtt_switch(&f->broker.mqtt, !HAS(f->shift.active, BROKER_DOWN));
     mqtt_cut_packets_at(&f->broker.mqtt, HAS(f->shift.active, BROKER_RESETS) ? streams[SCAN].size / 2 : 0);
+    for (EACH_DEPOT(d, f)) {
+        switch_depot_devices(d);
+    }
     for (EACH_VEHICLE(v, f)) {
         switch_vehicle_devices(v);
     }
@@ -207,6 +220,8 @@ vehicle *fleet_add_vehicle(fleet *f, unsigned name, role as, const char *ticket)
     device_init(&v->sensors, f, v, (mqtt_config){host, .name = "sensors"});
     device_init(&v->recorder, f, v, (mqtt_config){host, .name = "recorder"});
     device_init(&v->agent, f, v, (mqtt_config){host, .name = "agent", .filter = "agent/#"});
+    const char *logged = HAS(f->plan->setup, SHARED_CARDS) ? streams[MARK].topic : "#";
+    device_init(&v->logger, f, v, (mqtt_config){host, .name = "logger", .filter = logged});
     files_write_vehicle(v);
     return v;
 }
@@ -217,6 +232,7 @@ void fleet_scrap(vehicle *v)
     device_clear(&v->sensors);
     device_clear(&v->recorder);
     device_clear(&v->agent);
+    device_clear(&v->logger);
     v->role = SCRAPPED;
 }
 
@@ -224,8 +240,8 @@ static void add_depot(fleet *f, sim_interface *broker)
 {
     static const char *const labels[RELAYS_MAX] = {"depot.a", "depot.b"};
     /* The relays of a store share their sessions, so each one's clients need identifiers of their own. */
-    static const char *const ids[RELAYS_MAX][3] = {{"backend", "dispatcher", "guest"},
-                                                   {"backend.b", "dispatcher.b", "guest.b"}};
+    static const char *const ids[RELAYS_MAX][4] = {{"backend", "dispatcher", "guest", "logger.a"},
+                                                   {"backend.b", "dispatcher.b", "guest.b", "logger.b"}};
     const unsigned index = f->depot_count++;
     depot *d = &f->depots[index];
     machine_config config = {labels[index], NULL, LARGE_DISK, on_depot_log, switch_depot_devices, d, false};
@@ -251,6 +267,7 @@ static void add_depot(fleet *f, sim_interface *broker)
                 (mqtt_config){host, .name = ids[index][0], .user = "backend", .filter = "cars/#"});
     device_init(&d->dispatcher, f, NULL, (mqtt_config){host, .name = ids[index][1], .user = "dispatcher"});
     device_init(&d->guest, f, NULL, (mqtt_config){host, .name = ids[index][2], .user = "guest", .filter = "cars/#"});
+    device_init(&d->logger, f, NULL, (mqtt_config){host, .name = ids[index][3], .user = "backend", .filter = "cars/#"});
     files_write_depot(d);
 }
 
@@ -287,6 +304,7 @@ uint64_t fleet_free(fleet *f)
         device_clear(&d->backend);
         device_clear(&d->dispatcher);
         device_clear(&d->guest);
+        device_clear(&d->logger);
     }
     for (unsigned i = f->depot_count; i-- > 0;) {
         disk_free(f->depots[i].machine.config.database);

@@ -11,11 +11,12 @@
 #define UPLINKS 2u
 #define VEHICLES_MAX (NAMES_MAX + SHIFTS_MAX) /* a shift adds at most one */
 #define SHORT_QUEUE 50u                       /* max_count with SHORT_QUEUES */
+#define SHORT_AGE (7 * DAY)                   /* max_age beside it */
 #define DEPOT_SHARE (32u * KIB)               /* max_bytes with SMALL_DEPOT */
 #define READ_KEPT 10u                         /* the depot's max_count with --readers */
 #define ARCHIVE_LIMIT (16384u * KIB)          /* its max_size at the end of such a life */
 #define LOCAL_SHARE (256u * KIB)              /* max_bytes with SMALL_MQTT */
-#define MQTT_AGE (7 * DAY)                    /* the default max_age of channels that MQTT publishes to */
+#define COMMAND_AGE (7 * DAY)                 /* in depot.conf, and the default for {peer} topics */
 #define PROMPT (3 * TF_SECOND)                /* a message's delay on fast links, including a failover between routes */
 
 typedef struct archive archive;
@@ -48,6 +49,7 @@ typedef struct depot {
     device backend;    /* subscribes to all vehicles */
     device dispatcher; /* publishes commands */
     device guest;      /* subscribes to alarms */
+    device logger;     /* like the backend, but away from the start of a shift until the fleet settles */
 } depot;
 
 typedef enum role {
@@ -77,6 +79,7 @@ struct vehicle {
     device sensors;
     device recorder; /* with SHARED_CARDS: of video and photos, whose refusal must not hold up the sensors */
     device agent;
+    device logger;      /* away like the depot's; subscribes to everything, or with SHARED_CARDS to MARK alone */
     tf_time cut_off_at; /* from then on its key has no rights; TF_NEVER */
     bool was_full;      /* this and the next four: from its log, in this shift */
     bool has_logged_loss;
@@ -117,6 +120,7 @@ struct fleet {
         vehicle *focus;
         circumstances active;
         circumstances so_far;
+        bool are_loggers_away;
         bool has_key_conflict;
         bool has_logged_loss;    /* a relay of the depot */
         bool broker_knows_scans; /* it has taken one in this shift, before its resets began */

@@ -41,20 +41,20 @@ static void write_off(const vehicle *v, tf_time since)
     }
 }
 
-void incident_wipe(vehicle *v)
-{
-    machine_wipe_store(&v->machine);
-    write_off(v, 0);
-    mqtt_forget_session(&v->agent.mqtt);
-    v->agent.reset_at = world_now();
-    v->store = ++v->fleet->stores;
-}
-
 /* Its QoS 2 state no longer matches the relay's, so the device starts a new session. */
 static void reset_session(device *d)
 {
     mqtt_forget_session(&d->mqtt);
     d->reset_at = world_now();
+}
+
+void incident_wipe(vehicle *v)
+{
+    machine_wipe_store(&v->machine);
+    write_off(v, 0);
+    reset_session(&v->agent);
+    reset_session(&v->logger);
+    v->store = ++v->fleet->stores;
 }
 
 static void copy_card(vehicle *v)
@@ -72,6 +72,7 @@ static void roll_back(fleet *f)
     machine_load(&v->machine, image());
     write_off(v, f->shift.began_at + f->shift.plan->details[ROLLBACK].from);
     reset_session(&v->agent);
+    reset_session(&v->logger);
 }
 
 static void back_up(fleet *f)
@@ -119,6 +120,7 @@ static void restore(fleet *f)
     for (EACH_DEPOT(d, f)) {
         reset_session(&d->backend);
         reset_session(&d->guest);
+        reset_session(&d->logger);
     }
     f->broker.reset_at = world_now();
 }

@@ -24,6 +24,8 @@ const stream streams[STREAM_COUNT] = {
     [SCAN] = {"data/scan", UP, DATA, 1, .size = 40000, .period = 4 * TF_SECOND, .only_in = BIT(BROKER_RESETS),
               .fills_shift = true},
     [TRACE] = {"data/trace", UP, DATA, 1, .size = 300, .period = TF_SECOND, .only_in = BIT(LONG_OUTAGE)},
+    [MARK] = {"video/mark", UP, VIDEOS, 1, .size = 16, .period = 5 * TF_SECOND, .only_in = WITH_VIDEO,
+              .fills_shift = true},
     [DOOR] = {"data/door", UP, DATA, 1, .size = 16, .period = 15 * TF_SECOND},
     [TRUNK] = {"data/trunk", UP, DATA, 1, .size = 16, .period = 60 * TF_SECOND},
     [LIMIT] = {"agent/cmd/limit", DOWN, COMMANDS, 1, .size = 16, .period = 15 * TF_SECOND},

@@ -28,6 +28,7 @@ typedef enum stream_id {
     VIDEO,
     SCAN,
     TRACE,
+    MARK, /* a few messages among the video */
     DOOR, /* this and the rest are retained */
     TRUNK,
     LIMIT,
@@ -36,6 +37,7 @@ typedef enum stream_id {
 } stream_id;
 
 #define IS_RETAINED(id) ((id) >= DOOR)
+#define IS_RECORDED(id) ((id) == VIDEO || (id) == MARK || (id) == PHOTO)
 #define RETAINED_TOPICS 2u /* in one channel */
 
 typedef enum channel_id {

@@ -60,15 +60,22 @@ static bool is_awaited(const device *d, uint32_t number)
     return traffic_is_for(d, &d->fleet->ledger.messages[number]) && d->arrivals[number] == 0;
 }
 
+static bool is_awaited_by_logger(const device *logger, uint32_t number)
+{
+    return logger->mqtt.is_on && is_awaited(logger, number);
+}
+
 static const char *find_undelivered(fleet *f, uint32_t first)
 {
     for (uint32_t number = first; number <= f->ledger.last; number++) {
         bool is_missing = f->ledger.messages[number].acked_at == 0 || is_awaited(&f->broker, number);
         for (EACH_DEPOT(d, f)) {
             is_missing |= is_awaited(&d->backend, number) || is_awaited(&d->guest, number);
+            is_missing |= is_awaited_by_logger(&d->logger, number);
         }
         for (EACH_VEHICLE(v, f)) {
-            is_missing |= v->role == MEMBER && is_awaited(&v->agent, number);
+            is_missing |=
+                v->role == MEMBER && (is_awaited(&v->agent, number) || is_awaited_by_logger(&v->logger, number));
         }
         if (is_missing) {
             return ledger_describe(&f->ledger, number);
@@ -136,6 +143,8 @@ static void await_set_aside(const fleet *f)
 static void settle(fleet *f)
 {
     world_log("== the fleet settles");
+    f->shift.are_loggers_away = false;
+    fleet_switch_devices(f);
     for (const char *problem; (problem = converge(f)) != NULL;) {
         if (!enlarge_full_disks(f)) {
             found(NOT_CONVERGED, fleet_circumstances(f, f->shift.focus->name), "%s", problem);
@@ -153,6 +162,8 @@ static void begin_shift(fleet *f, const shift *s)
     f->shift.plan = s;
     f->shift.began_at = world_now();
     f->shift.first_message = f->ledger.last + 1;
+    f->shift.are_loggers_away = !HAS(s->incidents, ENROLLMENT);
+    fleet_switch_devices(f);
     if (f->depots[0].machine.is_full) {
         f->shift.so_far |= BIT(DEPOT_WAS_FULL);
     }
@@ -190,16 +201,30 @@ static void drive(fleet *f, const shift *s)
     }
 }
 
+/* Days switched off do not count toward max_age, but days of suspend do. */
+static bool is_suspended_when_parked(const vehicle *v)
+{
+    return fleet_incident(v->fleet, OUTAGE, v->name) != NULL && v->machine.relay != NULL && !v->machine.is_draining;
+}
+
 /* Commands wait at the depot meanwhile. */
 static void park(fleet *f, tf_time span)
 {
+    bool is_suspended[VEHICLES_MAX] = {false};
     world_log("== the vehicles park");
     for (EACH_VEHICLE(v, f)) {
-        machine_hold(&v->machine, world_draw(2) == 0 ? DISK_STOP : DISK_CRASH);
+        is_suspended[v->index] = is_suspended_when_parked(v);
+        if (!is_suspended[v->index]) {
+            machine_hold(&v->machine, world_draw(2) == 0 ? DISK_STOP : DISK_CRASH);
+        }
     }
     world_run(TF_RELAY_DRAIN_LIMIT + TF_SECOND);
     for (EACH_VEHICLE(v, f)) {
-        machine_restart(&v->machine, DISK_CRASH, 0);
+        if (is_suspended[v->index]) {
+            sim_host_set_state(v->machine.process.host, SIM_HOST_PAUSED);
+        } else {
+            machine_restart(&v->machine, DISK_CRASH, 0);
+        }
     }
     for (EACH_VEHICLE(v, f)) {
         if (v->role == MEMBER) {
@@ -211,7 +236,11 @@ static void park(fleet *f, tf_time span)
         world_run(span / 3);
     }
     for (EACH_VEHICLE(v, f)) {
-        machine_release(&v->machine, 0);
+        if (is_suspended[v->index]) {
+            sim_host_set_state(v->machine.process.host, SIM_HOST_RUNNING);
+        } else {
+            machine_release(&v->machine, 0);
+        }
     }
 }
 

@@ -36,6 +36,7 @@ static bool fits(circumstance kind, circumstances chosen)
         [UNMETERED] = BIT(ONE_UPLINK),
         [CELLULAR] = POOR_LINKS,
         [SATELLITE] = POOR_LINKS,
+        [NO_LIMITS] = BIT(SMALL_DEPOT) | BIT(SHORT_QUEUES) | BIT(SMALL_MQTT),
     };
     const bool has_need = needs_one_of[kind] == 0 || (chosen & needs_one_of[kind]) != 0;
     return has_need && (chosen & excludes[kind]) == 0 && !(HAS(CHANGES_STORE, kind) && (chosen & CHANGES_STORE) != 0);
@@ -64,12 +65,17 @@ static void draw_details(shift *s, tf_test_random *random, circumstances among)
     }
 }
 
+static tf_time draw_weeks(tf_test_random *random)
+{
+    return 8 * DAY + tf_test_random_below(random, 13 * DAY);
+}
+
 static void make_shift(shift *s, tf_test_random *random, circumstances incidents)
 {
     *s = (shift){.incidents = incidents, .focus = (unsigned)tf_test_random_below(random, 1000)};
     draw_details(s, random, ~DRAWN_LAST);
     if (HAS(incidents, PARKED_WEEKS)) {
-        s->parking = 8 * DAY + tf_test_random_below(random, 13 * DAY);
+        s->parking = draw_weeks(random);
     } else if (HAS(incidents, PARKED_HOURS)) {
         s->parking = tf_test_random_below(random, 4 * HOUR);
     }
@@ -110,6 +116,14 @@ static void extend_shift(shift *s, tf_test_random *random, circumstances setup, 
     }
 }
 
+/* A bridge and the loggers then wait for longer than commands last. */
+static void add_long_absence(shift *s, tf_test_random *random, circumstances setup)
+{
+    s->incidents = (s->incidents & ~PARKED) | BIT(PARKED_WEEKS) | BIT(LONG_OUTAGE);
+    s->parking = draw_weeks(random);
+    arrange_long_outage(s, setup);
+}
+
 void plan_make(plan *p, uint64_t seed, bool is_month, bool has_readers)
 {
     bool is_spared[SHIFTS_MAX] = {false};
@@ -118,7 +132,7 @@ void plan_make(plan *p, uint64_t seed, bool is_month, bool has_readers)
     *p = (plan){.seed = seed, .shift_count = is_month ? SHIFTS_MAX : SHIFTS, .has_readers = has_readers};
     p->setup = choose(&random, ~ANY_INCIDENT & ~DRAWN_LAST & ~(is_month ? BIT(TWO_RELAYS) : 0), 0);
     if (has_readers) {
-        p->setup &= ~(BIT(TWO_RELAYS) | BIT(SMALL_DEPOT));
+        p->setup &= ~(BIT(TWO_RELAYS) | BIT(SMALL_DEPOT) | BIT(NO_LIMITS));
     }
     p->vehicles = is_month ? 10 : 2 + (unsigned)tf_test_random_below(&random, 2);
     p->surplus = (unsigned)tf_test_random_below(&random, 3);
@@ -141,6 +155,9 @@ void plan_make(plan *p, uint64_t seed, bool is_month, bool has_readers)
     }
     for (unsigned i = 1; HAS(p->setup, TWO_RELAYS) && i < p->shift_count; i++) {
         p->shifts[i].incidents |= choose(&random, is_spared[i] ? 0 : BIT(RESTORE), p->shifts[i].incidents);
+    }
+    if (HAS(p->setup, NO_LIMITS) && fits(PARKED_WEEKS, p->setup) && !is_month) {
+        add_long_absence(&p->shifts[1 + tf_test_random_below(&random, SHIFTS - 1)], &random, p->setup);
     }
 }
 

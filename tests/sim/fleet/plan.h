@@ -24,7 +24,7 @@
     X(CLOCK_BEHIND, 7)                                                                                                 \
     X(MAY_NOT_WRITE, 8)   /* a reload of the depot withdraws its right */                                              \
     X(CLOSED_CHANNEL, 35) /* the same for its video alone, until the traffic ends */                                   \
-    X(LONG_OUTAGE, 30)    /* of its uplinks or the broker, during which retention deletes what waits */                \
+    X(LONG_OUTAGE, 30)    /* of its uplinks or the broker, during which written limits are reached */                  \
     X(RENAME, 15)         /* of its bridge's section, or back */                                                       \
     X(NEW_KEY, 20)        /* with a ticket that replaces the old one; the store stays */                               \
     X(ROLLBACK, 6)        /* to an image of its card */                                                                \
@@ -49,7 +49,7 @@
     X(GUEST_BARRED, 12)   /* a reload withdraws a subscriber's right */                                                \
     X(RELAY_UNLISTED, 15) /* one of two relays withdraws its address */                                                \
     X(LINGERING, 20)      /* the other incidents outlast the traffic by half an hour */                                \
-    X(PARKED_HOURS, 12)   /* all vehicles are then switched off */                                                     \
+    X(PARKED_HOURS, 12)   /* all vehicles are then switched off or suspended */                                        \
     X(PARKED_WEEKS, 6)
 /* X(name, percent of lives) */
 #define SETUPS(X)                                                                                                      \
@@ -57,7 +57,7 @@
     X(SMALL_DEPOT, 20) /* a small disk, with max_bytes for each vehicle */                                             \
     X(SMALL_CARDS, 15)                                                                                                 \
     X(SHARED_CARDS, 35) /* less small, but another program writes to them */                                           \
-    X(SHORT_QUEUES, 20) /* max_count for what vehicles push */                                                         \
+    X(SHORT_QUEUES, 20) /* max_count and max_age for what vehicles push */                                             \
     X(SMALL_MQTT, 40)   /* max_bytes for their local topics */                                                         \
     X(OLD_MQTT, 40)     /* subscribers and the broker speak 3.1.1 */                                                   \
     X(ONE_UPLINK, 25)                                                                                                  \
@@ -66,7 +66,8 @@
     X(COMPRESS, 35)                                                                                                    \
     X(NARROW, 12) /* without one of these three, the uplinks are fast and steady */                                    \
     X(CELLULAR, 15)                                                                                                    \
-    X(SATELLITE, 8)
+    X(SATELLITE, 8)                                                                                                    \
+    X(NO_LIMITS, 75) /* no file has a limit or keep_unread for the channels that the devices use */
 /* What the checks add to describe a finding. */
 #define FACTS(X)                                                                                                       \
     X(HAD_FLOOD, 0) /* at any time so far, as are the next five */                                                     \
@@ -80,7 +81,6 @@
     X(AT_DEPOT, 0)                                                                                                     \
     X(AT_BROKER, 0)                                                                                                    \
     X(EXPIRES, 0) /* this and the rest: of the message */                                                              \
-    X(BEYOND_RETENTION, 0)                                                                                             \
     X(BEFORE_RESTORE, 0)
 #define CIRCUMSTANCES(X) VEHICLE_INCIDENTS(X) FLEET_INCIDENTS(X) SETUPS(X) FACTS(X)
 

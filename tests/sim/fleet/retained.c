@@ -85,7 +85,7 @@ static void write_off_shift(fleet *f)
     /* A new computer gets only the values that are still in the depot's channel. */
     uint32_t *after = &f->values_after[name][DOWN];
     const bool is_new = HAS(f->shift.so_far, REPLACE) || HAS(f->shift.so_far, REMOVE);
-    while (is_new && *after < f->ledger.last && f->ledger.messages[*after + 1].sent_at + MQTT_AGE < world_now()) {
+    while (is_new && *after < f->ledger.last && f->ledger.messages[*after + 1].sent_at + COMMAND_AGE < world_now()) {
         ++*after;
     }
 }

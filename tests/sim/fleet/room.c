@@ -60,16 +60,12 @@ static bool has_large_backlog(const fleet *f, const message *m)
     return backlog > KEPT_FREE / 2;
 }
 
-static bool is_recorded(const message *m)
-{
-    return m->stream == VIDEO || m->stream == PHOTO;
-}
-
 /* MQTT keeps a client's order, so a message also waits for the sensors' earlier ones. */
 static bool waited_for_large_channel(const fleet *f, const message *m, tf_time until)
 {
     for (const message *at = &f->ledger.messages[f->shift.first_message]; at <= m; at++) {
-        const bool is_of_sensors = at->vehicle == m->vehicle && streams[at->stream].direction == UP && !is_recorded(at);
+        const bool is_of_sensors =
+            at->vehicle == m->vehicle && streams[at->stream].direction == UP && !IS_RECORDED(at->stream);
         const bool waited_as_long = at->acked_at == m->acked_at || at->acked_at + PROMPT >= until;
         if (is_of_sensors && waited_as_long && has_large_backlog(f, at)) {
             return true;
@@ -92,7 +88,7 @@ static void check_ack(const fleet *f, uint32_t number)
     if (waited <= PROMPT) {
         return;
     }
-    const bool is_large = is_recorded(m) || waited_for_large_channel(f, m, m->sent_at + waited);
+    const bool is_large = IS_RECORDED(m->stream) || waited_for_large_channel(f, m, m->sent_at + waited);
     if (!is_large || has_stayed_connected(v)) {
         found(is_large ? CONNECTED_REFUSES : QUIET_REFUSED, traffic_circumstances(f, m) | BIT(AT_VEHICLE),
               "%s had no ack for %.1f s", ledger_describe(&f->ledger, number), (double)waited / TF_SECOND);

@@ -64,6 +64,9 @@ circumstances device_place(const device *d)
 bool traffic_is_for(const device *d, const message *m)
 {
     const channel_id channel = streams[m->stream].channel;
+    if (d->vehicle != NULL && d == &d->vehicle->logger) {
+        return m->name == d->vehicle->name && (m->stream == MARK || !HAS(d->fleet->plan->setup, SHARED_CARDS));
+    }
     if (d->vehicle != NULL) {
         return m->name == d->vehicle->name && (channel == COMMANDS || m->stream == CABIN);
     }
@@ -187,7 +190,7 @@ void device_clear(device *d)
 static mqtt *publisher_of(vehicle *v, stream_id id)
 {
     fleet *f = v->fleet;
-    if (HAS(f->plan->setup, SHARED_CARDS) && (id == VIDEO || id == PHOTO)) {
+    if (HAS(f->plan->setup, SHARED_CARDS) && IS_RECORDED(id)) {
         return &v->recorder.mqtt;
     }
     if (streams[id].direction != DOWN) {
@@ -204,7 +207,7 @@ static bool publish(vehicle *v, stream_id id, uint32_t size)
     const stream *s = &streams[id];
     ledger *l = &v->fleet->ledger;
     if (!mqtt_can_publish(publisher_of(v, id)) ||
-        (id == VIDEO && mqtt_count_unacked(&v->recorder.mqtt) >= RECORDER_WINDOW)) {
+        (s->channel == VIDEOS && mqtt_count_unacked(&v->recorder.mqtt) >= RECORDER_WINDOW)) {
         return false;
     }
     FORMAT(topic, "%scars/car%u/%s", id == ORDER ? "orders/" : "", v->name, s->topic);
@@ -230,7 +233,7 @@ static bool publish(vehicle *v, stream_id id, uint32_t size)
 static bool is_flowing(const vehicle *v, stream_id id)
 {
     const fleet *f = v->fleet;
-    if (id == VIDEO && !HAS(f->plan->setup, SHARED_CARDS)) {
+    if (streams[id].channel == VIDEOS && !HAS(f->plan->setup, SHARED_CARDS)) {
         return false;
     }
     if (streams[id].only_in != 0) {
