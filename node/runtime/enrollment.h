@@ -67,8 +67,6 @@ tf_relay_keys tf_node_relay_keys(const tf_node *node, const tf_node_id *relay);
 bool tf_node_own_name(const tf_node *node, const tf_node_id *relay, char out[TF_PEER_NAME_MAX + 1]);
 /* How often that relay has answered with another name than the one that this node had there, since the node started. */
 unsigned tf_node_renames(const tf_node *node, const tf_node_id *relay);
-/* The name before the last of those changes, or "". */
-const char *tf_node_former_name(const tf_node *node, const tf_node_id *relay);
 /* Why that relay has refused this node's ticket. NULL: it has not. */
 const char *tf_node_ticket_refusal(const tf_node *node, const tf_node_id *relay);
 

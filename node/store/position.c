@@ -1,5 +1,7 @@
 #include "node/store/position.h"
 
+#include <xxhash.h>
+
 #include "node/base/text_in.h"
 
 #define NUMBERS_AT offsetof(tf_position, generation)
@@ -34,6 +36,11 @@ bool tf_sender_set(tf_sender *sender, tf_slice bytes)
     *sender = (tf_sender){{0}};
     memcpy(sender->bytes, bytes.data, bytes.len);
     return true;
+}
+
+tf_position_key tf_position_key_of(const tf_sender *sender, tf_slice target, uint64_t source)
+{
+    return (tf_position_key){*sender, XXH3_64bits_withSeed(target.data, target.len, source) | 1u};
 }
 
 bool tf_position_key_eq(const tf_position_key *a, const tf_position_key *b)

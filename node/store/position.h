@@ -43,6 +43,8 @@ tf_sender tf_sender_of(const char *name, const tf_node_id *key);
 tf_slice tf_sender_bytes(const tf_sender *sender);
 /* False: the bytes are empty, too long or padded. */
 TF_MUST_CHECK bool tf_sender_set(tf_sender *sender, tf_slice bytes);
+/* `source` is the hash in the sender's claim. */
+tf_position_key tf_position_key_of(const tf_sender *sender, tf_slice target, uint64_t source);
 bool tf_position_key_eq(const tf_position_key *a, const tf_position_key *b);
 
 /* A deletion that keeps the target makes the sender start again. Any other only drops an unused position. */

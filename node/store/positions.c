@@ -18,6 +18,11 @@ typedef struct entry {
     account *account;
 } entry;
 
+typedef struct origin_use {
+    tf_chain same_origin;
+    const account *account;
+} origin_use;
+
 typedef struct walk {
     size_t slot;
     tf_chain *next;
@@ -42,6 +47,7 @@ void tf_positions_init(tf_positions *positions, const tf_mem *mem, uint64_t hash
     tf_map_init(&positions->by_key, mem, hash_key);
     tf_map_init(&positions->senders, mem, hash_key);
     tf_map_init(&positions->targets, mem, hash_key);
+    tf_map_init(&positions->origins, mem, hash_key);
 }
 
 void tf_positions_clear(tf_positions *positions)
@@ -53,9 +59,13 @@ void tf_positions_clear(tf_positions *positions)
     for (walk w = {0}; (at = step(&positions->senders, &w)) != NULL;) {
         tf_free(positions->mem, TF_CONTAINER(at, account, same_hash), sizeof(account));
     }
+    for (walk w = {0}; (at = step(&positions->origins, &w)) != NULL;) {
+        tf_free(positions->mem, TF_CONTAINER(at, origin_use, same_origin), sizeof(origin_use));
+    }
     tf_map_clear(&positions->by_key);
     tf_map_clear(&positions->senders);
     tf_map_clear(&positions->targets);
+    tf_map_clear(&positions->origins);
     positions->totals = (tf_push_totals){0};
 }
 
@@ -104,6 +114,15 @@ const tf_position *tf_positions_next(const tf_positions *positions, const tf_sen
     }
     tf_list_node *at = e != NULL ? e->in_account.next : a->entries.head.next;
     return at != &a->entries.head ? &TF_CONTAINER(at, entry, in_account)->position : NULL;
+}
+
+const tf_sender *tf_positions_sender_of(const tf_positions *positions, uint64_t origin, size_t index)
+{
+    tf_chain *at = tf_chain_first(&positions->origins, origin);
+    for (; at != NULL && index > 0; index--) {
+        at = at->next;
+    }
+    return at != NULL ? &TF_CONTAINER(at, origin_use, same_origin)->account->sender : NULL;
 }
 
 void tf_positions_visit_target(const tf_positions *positions, uint64_t target,
@@ -162,6 +181,26 @@ static entry *add_entry(tf_positions *positions, const tf_position_key *key)
     return e;
 }
 
+/* False: no memory. */
+static bool note_origin(tf_positions *positions, const tf_position *position)
+{
+    const account *a = get_account(positions, &position->key.sender);
+    tf_chain *at = tf_chain_first(&positions->origins, position->origin);
+    while (at != NULL && TF_CONTAINER(at, origin_use, same_origin)->account != a) {
+        at = at->next;
+    }
+    if (at != NULL) {
+        return true;
+    }
+    origin_use *use = a != NULL ? tf_alloc(positions->mem, sizeof(*use)) : NULL;
+    if (use == NULL || tf_chain_add(&positions->origins, position->origin, &use->same_origin) != TF_OK) {
+        tf_free(positions->mem, use, sizeof(*use));
+        return false;
+    }
+    use->account = a;
+    return true;
+}
+
 static void recount(tf_push_totals *totals, const tf_position *from, const tf_position *to)
 {
     totals->positions = totals->positions + (to->generation != 0) - (from->generation != 0);
@@ -200,7 +239,8 @@ tf_err tf_positions_put(tf_positions *positions, const tf_position *position)
 {
     entry *e = find_entry(positions, &position->key);
     if (position->generation != 0) {
-        if (tf_map_reserve(&positions->targets, 1) != TF_OK ||
+        const bool has_new_origin = position->origin != (e != NULL ? e->position.origin : 0);
+        if (tf_map_reserve(&positions->targets, 1) != TF_OK || (has_new_origin && !note_origin(positions, position)) ||
             (e == NULL && (e = add_entry(positions, &position->key)) == NULL)) {
             return TF_ERR_NOMEM;
         }

@@ -23,6 +23,7 @@ typedef struct tf_positions {
     tf_map by_key;
     tf_map senders;
     tf_map targets; /* a hash of sender and target -> the number of their positions */
+    tf_map origins; /* tf_position.origin -> the senders that have had it, chained */
     tf_push_totals totals;
 } tf_positions;
 
@@ -40,6 +41,8 @@ TF_MUST_CHECK tf_err tf_positions_count_rewinds(tf_positions *positions, const t
 tf_position tf_positions_get(const tf_positions *positions, const tf_position_key *key);
 /* Iterates over the positions of a sender, starting with NULL. */
 const tf_position *tf_positions_next(const tf_positions *positions, const tf_sender *sender, const tf_position *after);
+/* The senders that have had a position with this origin since loading, newest first. NULL: `index` is past the last. */
+const tf_sender *tf_positions_sender_of(const tf_positions *positions, uint64_t origin, size_t index);
 /* Takes time in proportion to all positions. `visit` must not change them. */
 void tf_positions_visit_target(const tf_positions *positions, uint64_t target,
                                void (*visit)(void *ctx, const tf_position *position), void *ctx);
