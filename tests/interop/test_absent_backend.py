@@ -260,7 +260,7 @@ def test_topics_are_stranded_also_if_the_bridge_has_no_max_age(world):
     fleet = Fleet(world, None)
     car = Node(world, "car1", "mqtt-vehicle")
     car.text = car.text.replace("TICKET", fleet.invite("car1", "--group", "cars"))
-    car.text = car.text.replace("peer = depot\nmax_age = 365d\n", "peer = depot\n").replace('"#"', '"gps/#"')
+    car.text = car.text.replace('"#"', '"gps/#"')
     car.start().upload("cabin", ["stranded"])
     fleet.wait_row("car1", warnings=["mqtt_stranded"])
     car.stop().start().relay.err.wait_for("event=mqtt_stranded channel=mqtt")
@@ -461,7 +461,7 @@ def test_full_vehicle_that_has_never_connected_keeps_its_data_for_weeks(world):
         clock.passed_s += 16 * machine.DAY
         apply_retention(car)
         info = machine.info(world, car.stop().start(), "up/data")
-        assert (info["max_count"], info["max_age_ms"]) == (5000, 365 * machine.DAY * 1000), info
+        assert info["max_count"] == 5000 and "max_age_ms" not in info, info
         lines = "".join(body.ljust(PICTURE) + "\n" for body in numbers(500))
         camera = world.pub(car.uri, "up/data", "--meta", '{"topic":"video"}', stdin=lines.encode())
         car.relay.err.wait_for("event=store_not_writable")
