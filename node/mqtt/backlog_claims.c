@@ -1,5 +1,6 @@
 /* What backlogs need from their channels. Only a persistent one holds messages there: those that it is owed at QoS 1 or 2,
  * until copies of them are committed. */
+#include "node/hub/hub_retention.h"
 #include "node/mqtt/backlog_internal.h"
 #include "proto/amounts.h"
 
@@ -54,10 +55,27 @@ uint64_t tf_mqtt_cursor_owed_count(const tf_mqtt_cursor *at)
     return tf_mqtt_cursor_flight_count(at) + listed + (unlisted != 0 ? tf_excess(at->last + 1, unlisted) : 0);
 }
 
+/* An estimate, since the held messages count with the channel's mean size. */
+static bool is_sparse_by_size(const tf_mqtt_cursor *at, uint64_t owed, uint64_t held)
+{
+    tf_store_channel stored;
+    if (at->queue->count == 0 || at->queue->unlisted != 0 ||
+        tf_hub_find_stored(at->backlog->backlogs->broker->hub, tf_mqtt_feed_name(at->feed), &stored) != TF_OK ||
+        stored.first > stored.head) {
+        return false;
+    }
+    const uint64_t mean = stored.bytes / (stored.head + 1 - stored.first);
+    return owed * (at->queue->largest + TF_MQTT_COPY_OVERHEAD) <= held * mean / SPARSE_SHARE;
+}
+
 bool tf_mqtt_cursor_is_sparse(const tf_mqtt_cursor *at)
 {
+    if (at->queue == NULL) {
+        return false;
+    }
     const uint64_t held = tf_excess(at->feed->next, first_uncopied(at));
-    return at->queue != NULL && tf_excess(tf_mqtt_cursor_owed_count(at), at->queue->copies) <= held / SPARSE_SHARE;
+    const uint64_t owed = tf_excess(tf_mqtt_cursor_owed_count(at), at->queue->copies);
+    return owed <= held / SPARSE_SHARE || is_sparse_by_size(at, owed, held);
 }
 
 uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed)

@@ -50,8 +50,11 @@ static bool make_room(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue)
     return true;
 }
 
-bool tf_mqtt_owed_push(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue, uint64_t seq, bool is_acked)
+bool tf_mqtt_owed_push(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue, uint64_t seq, size_t size, bool is_acked)
 {
+    if (queue->count == 0 || size > queue->largest) {
+        queue->largest = size;
+    }
     if (queue->count - queue->copied >= (size_t)queues->broker->limits.max_queued + SPARE_OF_ONE ||
         (queue->start + queue->count == queue->capacity && !make_room(queues, queue))) {
         return false;

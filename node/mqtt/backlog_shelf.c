@@ -4,7 +4,6 @@
 #include "node/mqtt/records/records.h"
 #include "proto/wire.h"
 
-#define COPY_OVERHEAD 256u                /* about its size in memory and in a record, without the message */
 #define WRITE_BACKLOG ((size_t)256 << 10) /* small, because CONNACK waits behind these records */
 #define RETRY (100 * TF_MS)
 /* Longer than two checkpoints: the record of a session must say that it has a message before the copy goes. */
@@ -27,7 +26,7 @@ static size_t content_size(const tf_stored *stored)
 
 uint64_t tf_mqtt_shelved_size(const tf_stored *stored)
 {
-    return COPY_OVERHEAD + content_size(stored);
+    return TF_MQTT_COPY_OVERHEAD + content_size(stored);
 }
 
 static void set_unused(tf_mqtt_shelved *copy)

@@ -7,6 +7,8 @@
 #include "node/mqtt/feed.h"
 #include "proto/map.h"
 
+#define TF_MQTT_COPY_OVERHEAD 256u /* about its size in memory and in a record, without the message */
+
 /* The copies of all channels. */
 typedef struct tf_mqtt_shelves {
     tf_mqtt_broker *broker;

@@ -98,7 +98,8 @@ tf_claim tf_keep_for_oldest(const tf_claims *claims, const tf_store_channel *cha
     const bool awaits_reader = tf_hub_keeps_unread(channel->name, keeps) && keeps->awaits_reader;
     const tf_claim of_all = tf_claims_oldest(claims, channel);
     const tf_keep_for rule = of_all.seq <= channel->head ? tf_keep_for_judge(claims, channel) : (tf_keep_for){0};
-    if (rule.applies && rule.oldest.seq >= of_all.seq && (rule.has_passed || !awaits_reader)) {
+    const bool may_pass = rule.has_passed || !awaits_reader || rule.oldest.seq == channel->first;
+    if (rule.applies && rule.oldest.seq >= of_all.seq && may_pass) {
         return rule.oldest;
     }
     if (awaits_reader && of_all.seq > channel->first && !tf_claims_have_passed(claims, channel)) {

@@ -145,7 +145,8 @@ def full_depot_keeps_the_messages_of_a_lost_session_until_it_is_rewound(world, s
     backend = Backend(depot)
     for node in depot.relays:
         node.stop().start()
-    depot.wait_full("no reader has passed its messages")
+    for node in depot.relays:
+        depot.wait_text("no reader has passed its messages", node)
     depot.rewind("fleet/data", "backend").succeeds()
     backend.start().check()
 

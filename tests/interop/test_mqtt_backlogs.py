@@ -52,7 +52,7 @@ def test_alarm_overtakes_the_backlog_of_a_stalled_subscriber(world):
 def test_sessions_and_messages_expire_also_across_a_restart(world):
     clock = machine.control(world)
     relay = clients.Relay(world, clients.ANONYMOUS + "sessions = 3\n")
-    persistent(relay, "brief", False, session_expiry=200).disconnect()
+    persistent(relay, "brief", False, session_expiry=200).subscribe("t", qos=1).disconnect()
     persistent(relay, "ended", False).disconnect(session_expiry=0)
     persistent(relay, present=False).subscribe("t", qos=1).disconnect()
     pub = relay.raw("pub").publish("t", "stale", message_expiry=1).publish("t", "fresh", message_expiry=1000)

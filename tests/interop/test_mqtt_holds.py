@@ -123,6 +123,15 @@ def session_that_is_owed_little_stops_no_publisher_beside_a_written_age(site):
     check_owed_little(site)
 
 
+@case(DISK)
+def small_messages_among_few_large_ones_get_copies(site):
+    site.leave("device", "cmd")
+    for number in range(150):
+        site.send("cmd", [str(number)])
+        site.send("camera", [bytes(400_000)])
+    site.expect("device", numbers(150))
+
+
 @case(DISK, config="max_queued = 5")
 def copies_are_not_limited_by_max_queued(site):
     site.leave("device", "cmd")
