@@ -472,12 +472,12 @@ def vehicle(site, seconds, kind):
 
 
 def agent(site, seconds, kind):
-    """Commands that have reached the vehicle have no age there. They and the settings must fit on its disk, so
-    readings for an absent backend fill the small disks."""
+    """Commands that have reached the vehicle have an age there only with MQTT. They and the settings must fit on its
+    disk, so readings for an absent backend fill the small disks."""
     fleet = Example(site, kind)
     away = fleet.agent + fleet.backends[:site.is_small]
     leave(*away)
-    fleet.commands.send(READINGS)
+    fleet.commands.send(READINGS, expires=seconds > WEEK and bool(kind))
     fleet.settings.send(3)
     for stream, channel in (fleet.commands, "cmd"), (fleet.settings, "settings"):
         lib.until(lambda: info(fleet.car, channel)["head"] == stream.count)

@@ -9,7 +9,7 @@ import manual
 
 REFUSED = 0x87
 VEHICLE, DEPOT = manual.example("mqtt-vehicle"), re.sub("public_address = .*", "", manual.example("mqtt-depot"))
-WEEK, GIB = 7 * 86400_000, 1 << 30
+WEEK, YEAR, GIB = 7 * 86400_000, 365 * 86400_000, 1 << 30
 SHORTEST = 4200_000  # the default session_timeout and an hour
 
 
@@ -70,6 +70,28 @@ def retention(world, relay, channel):
     return tuple(info.get(key) for key in ("max_age_ms", "max_bytes", "dedup_age_ms"))
 
 
+def test_only_targets_of_pulls_keep_ids_for_a_year_unless_their_data_is_live(world):
+    relay = clients.Relay(world, f"""
+        [peer "far"]
+        uri = twofold://{world.id("far")}@127.0.0.1:1
+        [bridge "far"]
+        peer = far
+        pull = all cmd
+        pull = live/* seen/*
+        pull = news
+        [channel "cmd"]
+        max_age = 7d
+        max_count = 100
+        [channel "seen/*"]
+        max_age = 1m
+        max_count = 100
+        [channel "*"]
+        max_count = 100
+        """)
+    for channel, expected in {"cmd": YEAR, "seen/pose": WEEK, "news": YEAR, "other": WEEK}.items():
+        assert retention(world, relay.relay, channel)[2] == expected, channel
+
+
 def test_only_channels_that_mqtt_publishes_to_get_default_retention(world):
     sections = f"""
         [peer "far"]
@@ -96,10 +118,10 @@ def test_only_channels_that_mqtt_publishes_to_get_default_retention(world):
         read = any
         write = any
         """
-    defaults, nothing = (WEEK, GIB, SHORTEST), (None, None, None)
+    defaults, nothing = (None, GIB, SHORTEST), (None, None, None)
     relay = clients.Relay(world, sections)
-    for channel, expected in {"mqtt": defaults, "up/alarm": defaults, "cmd/car2": defaults,
-                              "up/orders": (WEEK, GIB, WEEK), "cmd/car1": (30 * 86400_000, GIB, SHORTEST),
+    for channel, expected in {"mqtt": defaults, "up/alarm": defaults, "cmd/car2": (WEEK, GIB, SHORTEST),
+                              "up/orders": (None, GIB, YEAR), "cmd/car1": (30 * 86400_000, GIB, SHORTEST),
                               "cmd/car2/x": nothing, "fleet": nothing}.items():
         assert retention(world, relay.relay, channel) == expected, channel
 

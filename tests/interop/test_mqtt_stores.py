@@ -155,6 +155,7 @@ def check_offline_sessions_keep_out_no_clean_client(world: lib.World, *options: 
     relay = clients.Relay(world, clients.ANONYMOUS + "sessions = 2\n", *options)
     for name in "one", "two":
         relay.raw(name, **KEPT).subscribe("t", qos=1).disconnect()
+    relay.raw("", 4).publish("t", "owed")
     relay.stop()
     relay.start()
     relay.raw("three", reason=3, **KEPT)
@@ -164,7 +165,9 @@ def check_offline_sessions_keep_out_no_clean_client(world: lib.World, *options: 
     reader.receive("t", "kept")
     relay.raw("too many", reason=0x88)
     relay.relay.err.wait_match("level=warn event=mqtt_session_limit .*connected clients")
-    relay.raw("one", **KEPT).receive("t", "kept")
+    returned = relay.raw("one", **KEPT)
+    for body in "owed", "kept":
+        returned.receive("t", body)
     writer.settle()
 
 
