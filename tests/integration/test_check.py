@@ -82,7 +82,7 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
             ("vehicle", "# [limits]", limit + '[channel "up/gps"]\nmax_age = 30d', '"up/gps"', "31 days"),
             ("vehicle", "max_bytes = 410MiB", "max_age = 7d", '"maps"', "max_bytes also deletes unread"),
             ("vehicle", "pull = maps", "pull = maps/* files/*", '"files/*"', "max_bytes"),
-            ("mqtt-vehicle", '"cmd"]\nmax_bytes = 16MiB', '"cmd"]', '"cmd"', "max_bytes")]
+            ("mqtt-vehicle", "7d\nmax_bytes = 16MiB", "7d", '"cmd"', "max_bytes")]
     for name, safe, risky, *words in rows:
         findings = check(world, example(name).replace(safe, risky), OK)
         assert len(findings) == 1 and all(word in findings[0]["text"] for word in words), (name, risky, findings)
