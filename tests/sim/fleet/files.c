@@ -124,6 +124,9 @@ void files_write_vehicle(const vehicle *v)
     if (HAS(setup, SHARED_CARDS)) {
         set(&out, "topic \"video/#\"", "channel = up/video");
     }
+    if (HAS(setup, SHARED_CARDS) && HAS(setup, SMALL_MQTT) && !HAS(setup, SHORT_QUEUES)) {
+        set(&out, "channel \"up/video\"", "max_bytes = 1GiB"); /* a written size that the card never reaches */
+    }
     if (v->fleet->plan->has_readers) { /* a rename turns it into a typo */
         set(&out, "store", "keep_for = fleet");
     }
