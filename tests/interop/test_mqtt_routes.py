@@ -73,6 +73,7 @@ def retention(world, relay, channel):
 def test_only_targets_of_pulls_keep_ids_for_a_year_unless_their_data_is_live(world):
     relay = clients.Relay(world, f"""
         [peer "far"]
+        key = {world.id("far")}
         uri = twofold://{world.id("far")}@127.0.0.1:1
         [bridge "far"]
         peer = far
