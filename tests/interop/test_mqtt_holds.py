@@ -160,6 +160,15 @@ def hung_clients_with_qos_0_or_a_clean_session_stop_no_publisher(site):
     assert site.home.admin.metrics()["mqtt_clients"] >= len(hung)
 
 
+@case(POSTGRES, config='[topic "up"]\nchannel = up\n[bridge "cloud"]\nbroker = mqtt://127.0.0.1:1\npush = up')
+def bridge_holds_only_the_channels_that_it_pushes(site):
+    site.send("up", numbers(3))
+    site.film()
+    for relay in site.home, site.far:
+        rows = lib.until(lambda: relay.admin.status()["unread"]["readers"])
+        assert {(row["channel"], row["messages"]) for row in rows} == {("up", 3)}, rows
+
+
 def check_waits_for_backend(site):
     site.leave("backend", "#")
     camera = site.film_until_full('session "backend"')

@@ -7,6 +7,7 @@
 #include "node/hub/hub_table.h"
 #include "node/mqtt/bridge/bridge.h"
 #include "node/mqtt/bridge/lease.h"
+#include "node/mqtt/bridge/push.h"
 #include "node/mqtt/topics/eras_front.h"
 #include "node/mqtt/topics/peers.h"
 #include "node/runtime/local_hub.h"
@@ -25,6 +26,7 @@ static const char standing_by[] = "another relay of this store runs it";
 /* One section. */
 typedef struct entry {
     tf_list_node in_list;
+    const struct bridges *all;
     tf_mqtt_bridge_settings *settings;
     tf_mqtt_bridge *bridge;   /* NULL: it is not running, */
     const char *idle_because; /* for this reason */
@@ -191,9 +193,19 @@ static bool has_left(const void *bridge, tf_slice channel)
     return e->bridge != NULL && tf_mqtt_bridge_has_left(e->bridge, channel);
 }
 
+/* One that is not running, as at most relays of a shared store, has only its rules to tell. Where they
+ * matched under former [topic] sections, its cursor holds the channel. */
 static bool may_push(const void *bridge, tf_slice channel)
 {
-    return !has_left(bridge, channel);
+    const entry *e = bridge;
+    const tf_mqtt_routes *routes = e->all->routes;
+    size_t route = 0;
+    if (e->bridge != NULL || !tf_mqtt_routes_are_ready(routes) ||
+        tf_slice_eq(channel, tf_slice_str(e->settings->refused_channel))) {
+        return !has_left(bridge, channel);
+    }
+    return tf_mqtt_routes_find_channel(routes, channel, &route) &&
+           tf_mqtt_push_reach(e->settings, routes, route) == TF_MQTT_REACH_NOW;
 }
 
 typedef struct counter {
@@ -282,6 +294,7 @@ static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX]
         if (e == NULL) {
             return tf_why_failed(TF_ERR_NOMEM, "bridge", why);
         }
+        e->all = b;
         tf_list_append(&b->prepared, &e->in_list);
         tf_err err = tf_mqtt_bridge_settings_new(&e->settings, config, &config->bridges[i], &b->context.owner, why);
         if (err != TF_OK) {

@@ -273,12 +273,12 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
     }
 }
 
-static tf_mqtt_reach reach_of_rules(const tf_mqtt_bridge_context *context, size_t route)
+tf_mqtt_reach tf_mqtt_push_reach(const tf_mqtt_bridge_settings *settings, const tf_mqtt_routes *routes, size_t route)
 {
-    const tf_mqtt_bridge_rule *rules = context->settings->rules[TF_BRIDGE_PUSH];
+    const tf_mqtt_bridge_rule *rules = settings->rules[TF_BRIDGE_PUSH];
     tf_mqtt_reach best = TF_MQTT_REACH_NEVER;
-    for (size_t i = 0; i < context->settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
-        const tf_mqtt_reach reach = tf_mqtt_routes_reach(context->routes, route, tf_slice_str(rules[i].filter));
+    for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
+        const tf_mqtt_reach reach = tf_mqtt_routes_reach(routes, route, tf_slice_str(rules[i].filter));
         best = reach > best ? reach : best;
     }
     return best;
@@ -323,7 +323,7 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
     }
     push->needs_lanes = false;
     for (size_t route = 0; route < tf_mqtt_routes_channel_count(context->routes); route++) {
-        const tf_mqtt_reach reach = reach_of_rules(context, route);
+        const tf_mqtt_reach reach = tf_mqtt_push_reach(context->settings, context->routes, route);
         const bool has_rule = reach != TF_MQTT_REACH_NEVER;
         const bool had_rule = could_match(push, route);
         if (!has_rule && !had_rule) {

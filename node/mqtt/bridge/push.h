@@ -32,6 +32,8 @@ void tf_mqtt_push_drain(tf_mqtt_push *push);
 /* A confirmation or a receipt waits for its commit. */
 bool tf_mqtt_push_is_busy(const tf_mqtt_push *push);
 
+/* The best reach of any push rule in this channel. */
+tf_mqtt_reach tf_mqtt_push_reach(const tf_mqtt_bridge_settings *settings, const tf_mqtt_routes *routes, size_t route);
 /* False: it had no memory for one of its channels. */
 bool tf_mqtt_push_has_all_lanes(const tf_mqtt_push *push);
 /* The channel of one of its queues. */
