@@ -15,8 +15,8 @@ typedef struct tf_audience_member {
 
 /* The members for which the group's list and pulls decide what a channel keeps. */
 typedef struct tf_audience {
-    bool is_of_group; /* the channel is a source or a target of the group's bridge */
-    bool is_unknown;  /* members may pull it, but this node has no list */
+    bool has_group;  /* this node has a bridge to a group */
+    bool is_unknown; /* members may pull it, but this node has no list */
     size_t count;
     tf_audience_member members[TF_GROUP_MEMBERS_MAX];
 } tf_audience;

@@ -115,7 +115,7 @@ def check_absence(site, days, has_fetched, has_keeper):
         stop(ann)
     source = keepers[0] if has_keeper else ann
     assert holders(source) == {"the member bob"}
-    assert source.admin.status()["unread"]["channels_without_reader"] == (0 if days > 30 else 1)  # the marker
+    assert source.admin.status()["unread"]["channels_without_reader"] == 0
     check_has(bob.start(), channels, *before, "waits")
     until(lambda: holders(source) == set())
     pass_days(source, 31)

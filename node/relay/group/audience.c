@@ -84,7 +84,6 @@ static void apply_pull(search *s, const tf_bridge_rule *pull, tf_audience *out)
     tf_marks marks;
     const bool is_source = tf_config_pulls_may_overlap(pull->source, s->channel);
     const bool is_copy = tf_marks_match(form.copy, tf_slice_str(s->channel), &marks) && tf_config_keeps(s->config);
-    out->is_of_group |= is_source || is_copy || tf_config_pulls_may_overlap(pull->target, s->channel);
     if (s->others == NULL) {
         out->is_unknown |= is_source || is_copy;
     } else if (is_source) {
@@ -97,7 +96,7 @@ static void apply_pull(search *s, const tf_bridge_rule *pull, tf_audience *out)
 void tf_audience_find(const tf_front_host *host, const tf_group_list *others, tf_slice channel, tf_audience *out)
 {
     const tf_config_bridge *bridge = tf_config_group_bridge(host->config);
-    *out = (tf_audience){.count = 0};
+    *out = (tf_audience){.has_group = bridge != NULL};
     if (bridge == NULL) {
         return;
     }
