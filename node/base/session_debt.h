@@ -12,17 +12,17 @@ typedef struct tf_session_debt {
     uint64_t id;   /* by which an operator ends it */
     tf_slice name; /* the client identifier, or "$share/GROUP/FILTER" */
     tf_slice user;
-    uint64_t first;    /* the first seq that it needs from the channel; UINT64_MAX: none */
-    uint64_t messages; /* beyond some 65,000, it includes those of other topics */
-    uint64_t unseen;   /* the messages from here on have not been matched with its filters */
-    tf_time expiry;    /* 0 unless it is an offline session that expires */
+    uint64_t first;     /* the first seq that it needs from the channel; UINT64_MAX: none */
+    uint64_t messages;  /* beyond some 65,000, it includes those of other topics */
+    uint64_t unseen;    /* the messages from here on have not been matched with its filters */
+    uint64_t joined_at; /* where it became a reader by subscribing; 0 or 1: it has skipped nothing */
+    tf_time expiry;     /* 0 unless it is an offline session that expires */
     tf_time expires_at;
     tf_time reads_until; /* a while after its last acknowledgement, if it is online */
     bool is_shared;
     bool is_online;
     bool is_elsewhere; /* another relay of the store has it */
     bool is_reader;    /* it is persistent, and reads the channel under keep_unread */
-    bool has_passed;   /* it is a reader, and has moved on from where it subscribed */
     bool is_sparse;    /* it is owed so little that it gets copies when it would stop a trim */
     bool fits_queue;   /* copies of all its messages would outlive a trim */
     bool lacks_right;  /* it is online, and may not read the channel */

@@ -84,12 +84,12 @@ static tf_slice slice_of(const contents *text)
 static tf_err read_file(int directory, const char *path, contents *out, char why[TF_WHY_MAX])
 {
     struct stat status;
+    out->len = 0;
     const int fd = openat(directory, path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (fd < 0) {
         return errno == ENOENT ? TF_ERR_CLOSED : tf_why(why, "cannot open %s: %s", path, strerror(errno));
     }
     tf_err err = fstat(fd, &status) == 0 && S_ISREG(status.st_mode) ? TF_OK : tf_why(why, "%s is not a file", path);
-    out->len = 0;
     for (ssize_t got = 1; err == TF_OK && got > 0 && out->len < sizeof(out->bytes);) {
         got = read(fd, out->bytes + out->len, sizeof(out->bytes) - out->len);
         if (got < 0) {

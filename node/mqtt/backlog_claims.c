@@ -110,7 +110,7 @@ const tf_mqtt_backlog *tf_mqtt_backlogs_next_debt(const tf_mqtt_backlogs *backlo
                           .is_sparse = tf_mqtt_cursor_is_sparse(at) && (channel == NULL || !channel->round.lacks_room),
                           .lacks_right = at->awaits_right && at->backlog->is_online,
                           .is_online = at->backlog->is_online};
-    out->has_passed = at->backlog->is_durable && tf_min(out->first, feed->next) > at->kept_from;
+    out->joined_at = at->kept_from;
     out->reads_until = out->is_online ? at->backlog->reads_until : 0;
     out->fits_queue = out->messages <= backlogs->broker->limits.max_queued;
     return at->backlog;

@@ -1,19 +1,22 @@
 /* Frees a channel from the sessions that are owed little of it. When a trim is foreseen, they copy their messages, the
  * oldest first and as far as queued_bytes allows. Each keeps its claim until a round has committed its copies, so a copy
- * that cannot be made or saved costs no message. */
+ * that cannot be made or saved costs no message. An absent session that is owed more gives up what has expired. */
+#include "node/hub/hub_expiry.h"
 #include "node/hub/hub_retention.h"
+#include "node/hub/hub_time.h"
 #include "node/mqtt/backlog_internal.h"
 #include "proto/amounts.h"
 
 #define PAUSE (100 * TF_MS) /* after a step that has copied nothing, since each looks at all cursors */
 #define COPIES_PER_RUN 4096u
 #define READS_PER_RUN 64u /* that wait for the store together */
+#define LASTING_MAX 64u   /* that a search for expired messages looks past */
 #define STEPS 8u          /* over the channel, so that a full queued_bytes has freed its oldest part */
 
 typedef struct step {
     tf_mqtt_channel *channel;
     uint64_t end;
-    size_t copies;
+    size_t copies; /* and expired messages that were dropped */
     size_t reads;
 } step;
 
@@ -83,6 +86,51 @@ static void copy_queue(step *s, tf_mqtt_cursor *at)
     }
 }
 
+static bool has_expired(step *s, const tf_mqtt_cursor *at, uint64_t seq)
+{
+    const tf_mqtt_tap *tap = &at->feed->tap;
+    tf_stored stored;
+    const tf_store_presence presence = tf_hub_read_stored(tap->port, tap->channel, tap->epoch, seq, &stored);
+    s->reads += presence == TF_STORE_LATER;
+    return presence == TF_STORE_HERE && stored.expires_ms != 0 &&
+           tf_hub_has_expired(tap->hub, tf_hub_expiry(tap->hub, tf_mqtt_feed_name(at->feed), &stored));
+}
+
+/* A few lasting messages may stand between the expired ones, and get copies once the rest has gone. This may free the
+ * cursor. */
+static void drop_expired(step *s, tf_mqtt_cursor *at)
+{
+    tf_mqtt_owed *queue = at->queue;
+    const size_t reads = s->reads;
+    size_t kept = queue->copied;
+    size_t index = kept;
+    for (; index < queue->count && kept - queue->copied < LASTING_MAX && may_go_on(s); index++) {
+        const bool is_dropped = has_expired(s, at, tf_mqtt_owed_seq(queue, index));
+        if (s->reads != reads) {
+            break;
+        }
+        if (is_dropped) {
+            s->copies++;
+        } else {
+            tf_mqtt_owed_move(queue, index, kept++);
+        }
+    }
+    if (kept < index) {
+        tf_mqtt_owed_cut(queue, kept, index);
+        if (queue->count == kept && queue->unlisted != 0) {
+            tf_mqtt_pass_join(at);
+        }
+        tf_mqtt_backlog_touch(at->backlog);
+        tf_mqtt_cursor_refresh(at);
+    }
+}
+
+static bool may_have_expired(const tf_mqtt_cursor *at)
+{
+    const tf_mqtt_owed *queue = at->queue;
+    return !at->backlog->is_online && queue != NULL && queue->has_expiry && !tf_list_has(&queue->in_pass);
+}
+
 /* A queue whose list is being made takes part later. */
 static bool takes_copies(const tf_mqtt_cursor *at)
 {
@@ -115,9 +163,14 @@ bool tf_mqtt_copies_make(tf_mqtt_channel *channel)
     }
     step s = {.channel = channel, .end = plan_step(channel)};
     round->lacks_room = false;
-    for (tf_mqtt_cursor *at = NULL; s.end != 0 && may_go_on(&s) && (at = tf_mqtt_cursors_next(backlogs, at)) != NULL;) {
-        if (at->feed == channel->shelf.feed && tf_mqtt_cursor_claim(at) < s.end && takes_copies(at)) {
+    for (tf_mqtt_cursor *at = tf_mqtt_cursors_next(backlogs, NULL), *next = NULL; at != NULL && may_go_on(&s);
+         at = next) {
+        next = tf_mqtt_cursors_next(backlogs, at);
+        const uint64_t claim = at->feed == channel->shelf.feed ? tf_mqtt_cursor_claim(at) : UINT64_MAX;
+        if (claim < s.end && takes_copies(at)) {
             copy_queue(&s, at);
+        } else if (claim < round->foreseen && may_have_expired(at) && !tf_mqtt_cursor_is_sparse(at)) {
+            drop_expired(&s, at);
         }
     }
     const bool is_done = round->lacks_room || (s.reads == 0 && s.copies < COPIES_PER_RUN);

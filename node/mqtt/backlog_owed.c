@@ -50,16 +50,17 @@ static bool make_room(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue)
     return true;
 }
 
-bool tf_mqtt_owed_push(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue, uint64_t seq, size_t size, bool is_acked)
+bool tf_mqtt_owed_push(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue, const tf_mqtt_message *message, bool is_acked)
 {
-    if (queue->count == 0 || size > queue->largest) {
-        queue->largest = size;
+    if (queue->count == 0 || message->body.len > queue->largest) {
+        queue->largest = message->body.len;
     }
+    queue->has_expiry |= message->expires_ms != 0;
     if (queue->count - queue->copied >= (size_t)queues->broker->limits.max_queued + SPARE_OF_ONE ||
         (queue->start + queue->count == queue->capacity && !make_room(queues, queue))) {
         return false;
     }
-    queue->entries[queue->start + queue->count++] = seq << 1 | is_acked;
+    queue->entries[queue->start + queue->count++] = message->seq << 1 | is_acked;
     return true;
 }
 

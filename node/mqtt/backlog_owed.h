@@ -4,6 +4,7 @@
 #define TF_NODE_MQTT_BACKLOG_OWED_H
 
 #include "node/mqtt/common/broker.h"
+#include "node/mqtt/topics/message.h"
 
 /* What all queues share. */
 typedef struct tf_mqtt_owed_lists {
@@ -22,6 +23,7 @@ typedef struct tf_mqtt_owed {
     uint64_t last_acked;   /* no unread message after it is owed at QoS 1 or 2 */
     size_t largest;        /* of the messages that were listed since the list was empty, in bytes */
     uint64_t unsaved_from; /* its first copy that is not committed yet; 0: none */
+    bool has_expiry;       /* a message with one was listed */
 
     /* See backlog_trims.c. */
     size_t copied;     /* so many entries at the front hold a copy, and no others do */
@@ -59,7 +61,7 @@ tf_mqtt_owed *tf_mqtt_owed_new(const tf_mqtt_owed_lists *queues, struct tf_mqtt_
 /* NULL is fine. */
 void tf_mqtt_owed_free(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue);
 /* False: it is full. Given memory, there is always room for `max_queued` entries beyond those with copies. */
-bool tf_mqtt_owed_push(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue, uint64_t seq, size_t size, bool is_acked);
+bool tf_mqtt_owed_push(tf_mqtt_owed_lists *queues, tf_mqtt_owed *queue, const tf_mqtt_message *message, bool is_acked);
 /* Removes the entries from `first` to before `end`. */
 void tf_mqtt_owed_cut(tf_mqtt_owed *queue, size_t first, size_t end);
 

@@ -73,7 +73,7 @@ void tf_mqtt_backlog_list(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
         return;
     }
     queue->unlisted = message->seq;
-    if (tf_mqtt_owed_push(&backlog->backlogs->queues, queue, message->seq, message->body.len, qos > 0)) {
+    if (tf_mqtt_owed_push(&backlog->backlogs->queues, queue, message, qos > 0)) {
         queue->unlisted++;
         if (qos > 0 && queue->copied + 1 == queue->count && tf_mqtt_cursor_hold(at, message->seq)) {
             queue->copied++;

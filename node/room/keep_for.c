@@ -13,6 +13,7 @@ _Static_assert(TF_KEEP_FOR_MAX <= 8 * sizeof(tf_name_set), "each name needs a bi
 
 typedef struct search {
     const tf_claims *claims;
+    const tf_store_channel *channel;
     tf_keep_for result;
 } search;
 
@@ -76,13 +77,13 @@ static void add_claim(void *ctx, const tf_claim *claim)
     if (claim->kind != TF_CLAIM_SESSION || claim->session.is_reader) {
         s->result.readers |= names_of(s->claims->config, claim);
     }
-    s->result.has_passed |= tf_claim_has_passed(claim);
+    s->result.has_passed |= tf_claim_has_passed(claim, s->channel);
     tf_claim_keep_oldest(&s->result.oldest, &held);
 }
 
 tf_keep_for tf_keep_for_judge(const tf_claims *claims, const tf_store_channel *channel)
 {
-    search s = {.claims = claims};
+    search s = {.claims = claims, .channel = channel};
     const tf_name_set listed = names_of(claims->config, NULL);
     if (listed != 0) {
         tf_claims_each(claims, channel, TF_CLAIMS_OF_BRIDGES | TF_CLAIMS_OF_SESSIONS, add_claim, &s);

@@ -147,8 +147,12 @@ def full_depot_keeps_the_messages_of_a_lost_session_until_it_is_rewound(world, s
         node.stop().start()
     for node in depot.relays:
         depot.wait_text("no reader has passed its messages", node)
+    depot.edit("max_size = 16MiB", "max_size = 18MiB")  # a few later readings reach the new session
+    lib.until(backend.start().numbers)
+    depot.wait_text("no reader has passed its messages")
+    lib.until(lambda: not depot.far.admin.status("?limit=0")["ready"] or not depot.depot.admin.status()["ready"])
     depot.rewind("fleet/data", "backend").succeeds()
-    backend.start().check()
+    backend.check()
 
 
 @case()

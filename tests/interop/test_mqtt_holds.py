@@ -169,6 +169,16 @@ def bridge_holds_only_the_channels_that_it_pushes(site):
         assert {(row["channel"], row["messages"]) for row in rows} == {("up", 3)}, rows
 
 
+@case(DISK, POSTGRES)
+def expired_messages_of_an_absent_session_stop_no_publisher(site):
+    site.leave("device", "#")
+    site.send("cmd", ["lasting"])
+    camera = site.far.raw()
+    for body in frames(FRAMES):
+        camera.publish("camera", body, message_expiry=1)
+    site.expect("device", ["lasting"])
+
+
 def check_waits_for_backend(site):
     site.leave("backend", "#")
     camera = site.film_until_full('session "backend"')

@@ -710,6 +710,16 @@ START_TEST(queues_outlive_retention_and_crashes)
     }
 }
 
+/* An absent session is not owed QoS 0. */
+static void leave_one_owed_little(size_t topic)
+{
+    expect_all_delivered();
+    disconnect(&clients[2 + below(4)]);
+    for (size_t count = 0; count < 80; count++) {
+        publish(topic, count < 3 ? 1 : 0, false);
+    }
+}
+
 /* No queue could keep more than one message if the trim passed it. */
 START_TEST(trim_up_to_the_claims_loses_nothing_whatever_room_the_copies_have)
 {
@@ -722,12 +732,8 @@ START_TEST(trim_up_to_the_claims_loses_nothing_whatever_room_the_copies_have)
         subscribe_all(0, 2, SHARED, 1);
         for (size_t i = 1; i <= 2000; i++) {
             random_step(seed % 4 != 0);
-            if (i % 250 == 0) { /* an absent session is not owed QoS 0 */
-                expect_all_delivered();
-                disconnect(&clients[2 + below(4)]);
-                for (size_t count = 0; count < 80; count++) {
-                    publish(i / 250 % CHANNELS, count < 3 ? 1 : 0, false);
-                }
+            if (i % 250 == 0) {
+                leave_one_owed_little(i / 250 % CHANNELS);
             }
             if (i % 10 == 0) {
                 trim_up_to_claims(below(CHANNELS));
