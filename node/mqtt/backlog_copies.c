@@ -181,7 +181,7 @@ bool tf_mqtt_copies_make(tf_mqtt_channel *channel)
     return is_done;
 }
 
-/* Other relays learn from a session's record that its claim has moved. */
+/* Other relays learn from a session's record that its claim has moved. The trim comes again by itself. */
 void tf_mqtt_copies_saved(tf_mqtt_channel *channel)
 {
     tf_mqtt_backlogs *backlogs = channel->backlogs;
@@ -198,5 +198,4 @@ void tf_mqtt_copies_saved(tf_mqtt_channel *channel)
             }
         }
     }
-    tf_hub_retention_hurry(backlogs->broker->hub);
 }
