@@ -97,7 +97,8 @@ class Fleet:
             relay.edit(old, new)
 
     def backend(self, topic):
-        return self.depot.raw("backend", username="backend", password="pw", clean=False).subscribe(topic, qos=1)
+        client = self.depot.raw("backend", username="backend", password="pw", clean=False, session_expiry=0xffffffff)
+        return client.subscribe(topic, qos=1)
 
     def command(self, name, body):
         if self.kind:
