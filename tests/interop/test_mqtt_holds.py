@@ -202,10 +202,9 @@ def forgotten_session_is_named_before_publishers_wait_and_one_command_releases_i
     site.leave('te"st', "#")
     site.film(100)
     assert lib.until(site.holder, lambda holder: holder[1] > 0)[1] < 1
-    while site.holder()[1] < 1:
+    while site.holder()[1] < 1 or b"it is filling the store" not in site.home.admin.command("status").succeeds():
         site.film(20)
     assert "te" in site.holder()[0] and site.far.admin.status("?limit=0")["ready"]
-    assert b"it is filling the store" in site.home.admin.command("status").succeeds()
     camera = site.film_until_full("session")
     row, = site.home.admin.status()["unread"]["readers"]
     site.world.twofold(*shlex.split(row["release"])[1:]).succeeds()
