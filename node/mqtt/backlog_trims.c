@@ -48,11 +48,8 @@ static verdict copy_message(survey *s, tf_mqtt_cursor *at, const tf_stored *stor
     if (stored->timestamp_ms < s->oldest_ms) {
         return LOST;
     }
-    const tf_slice name = tf_mqtt_feed_name(at->feed);
-    const bool is_kept = tf_mqtt_backlog_is_kept(at->backlog, at->feed) &&
-                         tf_hub_keeps_unread(name, tf_hub_retention_of(s->channel->backlogs->broker->hub, name));
     const bool is_wanted =
-        is_kept || tf_mqtt_backlog_lacks_section(at->backlog, at->feed) ||
+        tf_mqtt_backlog_is_kept(at->backlog, at->feed) || tf_mqtt_backlog_lacks_section(at->backlog, at->feed) ||
         (tf_mqtt_channel_decode(s->channel, stored, &message) && at->backlog->kind->wants(at->backlog, &message));
     if (!is_wanted) {
         return UNWANTED;

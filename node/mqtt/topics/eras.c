@@ -72,7 +72,8 @@ static void succeed(tf_mqtt_eras *eras, tf_mqtt_era next)
 
 bool tf_mqtt_keeps_unread(const tf_hub *hub, tf_slice channel)
 {
-    return tf_retention_spares_unread(tf_hub_retention_of(hub, channel));
+    const tf_retention *keeps = tf_hub_retention_of(hub, channel);
+    return keeps != NULL && (keeps->keep_unread || (keeps->size_spares && keeps->max_count == 0));
 }
 
 /* Forgets the channels that have none of the era's messages left. One that is still read stays, because the queues of

@@ -25,8 +25,8 @@ TF_MUST_CHECK tf_err tf_mqtt_eras_change(tf_mqtt_eras *eras, const tf_config_top
 /* Former sections apply to no message that is stored from now on. */
 void tf_mqtt_eras_close(tf_mqtt_eras *eras);
 
-/* Readers keep their places in the channel: it has keep_unread, or its default size spares them. Its earlier sections are
- * remembered even if it has none of their messages. */
+/* Readers keep their places in the channel: it has keep_unread, or no size or count deletes what they wait for. Its
+ * earlier sections are remembered even if it has none of their messages. */
 bool tf_mqtt_keeps_unread(const tf_hub *hub, tf_slice channel);
 
 bool tf_mqtt_eras_are_saved(const tf_mqtt_eras *eras);
