@@ -550,7 +550,7 @@ static void begin_retry(retrying *r, tf_mqtt_retry retry, uint8_t qos)
     const tf_mqtt_outgoing message = {.seq = 1, .retry = retry, .qos = qos, .topic = tf_slice_str("old")};
     r->outflow = tf_mqtt_outflow_new(tf_test_mem());
     r->terms = (tf_mqtt_terms){
-        .version = TF_MQTT_V311, .has_session = true, .max_qos = 2, .max_in_flight = 10, .max_packet = UINT32_MAX};
+        .version = TF_MQTT_V5, .has_session = true, .max_qos = 2, .max_in_flight = 10, .max_packet = UINT32_MAX};
     tf_mqtt_outflow_configure(r->outflow, &(tf_mqtt_outflow_config){.sets_aside = true});
     tf_mqtt_queue_add(r->outflow, &r->live);
     tf_mqtt_queue_add(r->outflow, &r->aside);

@@ -26,7 +26,7 @@ typedef struct tf_mqtt_bridge_context {
 /* The first part of the client ids of the messages that this bridge pulls, by which it recognizes them. */
 static inline uint64_t tf_mqtt_bridge_mark(const tf_mqtt_bridge_context *context)
 {
-    return XXH3_64bits(context->settings->name, strlen(context->settings->name));
+    return XXH3_64bits(context->settings->stored_name, strlen(context->settings->stored_name));
 }
 
 /* True if this bridge has stored the message. */

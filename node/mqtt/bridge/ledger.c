@@ -252,7 +252,7 @@ tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
     tf_map_init(&ledger->retained, context->view.mem, context->view.instance);
     tf_map_init(&ledger->seen, context->view.mem, context->view.instance);
     tf_map_init(&ledger->pulled_after, context->view.mem, context->view.instance);
-    ledger->path = tf_data_path_with(context->host->data, TF_MQTT_BRIDGE_FILES, settings->name);
+    ledger->path = tf_data_path_with(context->host->data, TF_MQTT_BRIDGE_FILES, settings->stored_name);
     for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
         want(ledger, &settings->rules[TF_BRIDGE_PULL][i]);
     }

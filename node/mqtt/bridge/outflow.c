@@ -115,6 +115,7 @@ static void detach(tf_mqtt_outflow *outflow, flight *f)
 {
     if (f->place == TF_MQTT_SENT) {
         outflow->wire_count--;
+        outflow->qos2_count -= f->qos == 2;
         outflow->wire_bytes -= f->packet_size;
     } else if (f->place == TF_MQTT_WAITING) {
         f->queue->waiting_bytes -= f->size;
@@ -542,6 +543,20 @@ static tf_time ramp_of(const tf_mqtt_outflow *outflow)
     return has_ramp ? tf_mqtt_pace_ramp(&outflow->pace, outflow->wire_count, first->sent_at) : 0;
 }
 
+/* A broker may pass on a QoS 2 message only at its PUBREL, so a lower QoS in its topic must not come earlier. In 3.1.1,
+ * a broker cannot announce how many exchanges may be open, and Mosquitto acknowledges and discards the excess. */
+static bool awaits_qos2(const tf_mqtt_outflow *outflow, const flight *f)
+{
+    for (const flight *open = NULL; outflow->qos2_count > 0 && (open = next_in(&outflow->wire, open)) != NULL;) {
+        const bool fills_window = outflow->terms.version == TF_MQTT_V311 && f->qos > 0;
+        if (open->qos == 2 && (fills_window || (f->qos < 2 && !open->is_released &&
+                                                tf_slice_eq(open->message.topic, f->message.topic)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool may_send(const tf_mqtt_outflow *outflow, const flight *f, tf_time now)
 {
     const flight *first = first_on_wire(outflow);
@@ -549,6 +564,9 @@ static bool may_send(const tf_mqtt_outflow *outflow, const flight *f, tf_time no
         return false;
     }
     if (first != NULL && first->closes > 0 && f->qos == 0) { /* another close would lose it */
+        return false;
+    }
+    if (awaits_qos2(outflow, f)) {
         return false;
     }
     size_t window = f->queue->priority == TF_PRIORITY_HIGH ? 2 * outflow->window : outflow->window;
@@ -719,6 +737,7 @@ static void launch(tf_mqtt_outflow *outflow, flight *f, tf_time now)
     tf_list_append(&queue->sent, &f->in_queue);
     tf_list_append(&outflow->wire, &f->in_outflow);
     outflow->wire_count++;
+    outflow->qos2_count += f->qos == 2;
     outflow->wire_bytes += f->packet_size;
     outflow->is_trial_pinged = false;
 }

@@ -62,6 +62,7 @@ struct tf_mqtt_outflow {
     tf_list wire;  /* flights, in the order of sending */
     tf_list aside; /* flights, in the order of their refusal */
     size_t wire_count;
+    size_t qos2_count; /* on the wire */
     size_t wire_bytes;
     size_t waiting_bytes;
     size_t aside_bytes;

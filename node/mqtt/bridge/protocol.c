@@ -16,7 +16,6 @@
 #define RECEIVE_MAXIMUM 512u
 #define IN_FLIGHT_V5 256u
 #define IN_FLIGHT_V311 100u
-#define IN_FLIGHT_V311_QOS2 16u /* Mosquitto acknowledges and discards what exceeds its unannounced limit of 20 */
 #define FIRST_FILTER_ID (TF_MQTT_OUTFLOW_IDS + 1u)
 #define HEAD_MAX ((size_t)32 << 10) /* of a packet without the payload of a PUBLISH */
 
@@ -289,7 +288,6 @@ static uint32_t at_most(tf_slice properties, tf_mqtt_property_id id, uint32_t mo
 
 static tf_mqtt_terms terms_of(const tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *connack)
 {
-    uint32_t in_flight = p->config.max_qos == 2 ? IN_FLIGHT_V311_QOS2 : IN_FLIGHT_V311;
     tf_slice properties = connack->properties;
     bool is_complete = at_most(properties, TF_MQTT_PROP_MAXIMUM_QOS, 2) == 2 &&
                        at_most(properties, TF_MQTT_PROP_SUBSCRIPTION_IDS_AVAILABLE, 1) == 1 &&
@@ -300,7 +298,7 @@ static tf_mqtt_terms terms_of(const tf_mqtt_protocol *p, tf_time now, const tf_m
                            .max_qos = (uint8_t)at_most(properties, TF_MQTT_PROP_MAXIMUM_QOS, p->config.max_qos),
                            .is_complete = is_complete,
                            .max_in_flight = at_most(properties, TF_MQTT_PROP_RECEIVE_MAXIMUM,
-                                                    p->config.version == TF_MQTT_V5 ? IN_FLIGHT_V5 : in_flight),
+                                                    p->config.version == TF_MQTT_V5 ? IN_FLIGHT_V5 : IN_FLIGHT_V311),
                            .max_packet = at_most(properties, TF_MQTT_PROP_MAXIMUM_PACKET_SIZE, UINT32_MAX),
                            .round_trip = now - p->c.opened_at};
 }

@@ -362,7 +362,7 @@ tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_ou
     push->context = context;
     push->outflow = outflow;
     push->ledger = ledger;
-    tf_cursor_name_bridge(tf_slice_str(context->settings->name), tf_slice_str(""), push->cursor_name);
+    tf_cursor_name_bridge(tf_slice_str(context->settings->stored_name), tf_slice_str(""), push->cursor_name);
     tf_list_init(&push->lanes);
     tf_list_init(&push->ready);
     tf_mqtt_push_reload(push);

@@ -14,6 +14,7 @@ typedef struct tf_mqtt_bridge_rule {
 
 typedef struct tf_mqtt_bridge_settings {
     char name[TF_PEER_NAME_MAX + 1];
+    char stored_name[TF_PEER_NAME_MAX + 1]; /* names what the bridge keeps in the store and at the broker */
     char uri[TF_ENDPOINT_TEXT_MAX + 8];
     tf_endpoint endpoint;
     struct ssl_ctx_st *tls; /* NULL: none */
