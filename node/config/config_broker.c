@@ -179,8 +179,8 @@ static bool check_pull(config_parser *p, const tf_config_broker *broker, const t
     if (echo != 0) {
         tf_config_warn(p, pull->line,
                        "pull: ignored: it overlaps the push on line %u, so the broker would send those messages back; "
-                       "use separate topics, or version = 5 without $share",
-                       echo);
+                       "use separate topics, or %s without $share",
+                       echo, broker->version == 4 ? "version = 5" : "a pull");
     }
     return echo == 0;
 }

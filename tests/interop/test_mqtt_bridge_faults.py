@@ -7,12 +7,14 @@ import time
 
 from mqtt import bridged, clients, wire
 from mqtt.bridged import grant, section
+from mqtt.limited import Limited
 
 import lib
 import machine
 import postgres
 
 ALARMS = '[topic "alarm"]\nchannel = alarm\n[channel "alarm"]\npriority = high\n'
+VERSION_HINT = "needs version = 3.1.1, in which it can acknowledge messages that it discards"
 
 
 def numbers(count, size=0):
@@ -40,7 +42,7 @@ def test_tls_verifies_the_broker_and_presents_a_certificate(world):
             (f"mqtts://127.0.0.1:{broker.port}", trust + own, "stalled", "IP address mismatch"),
             (f"mqtts://localhost:{broker.port}", trust, "stalled", "certificate required"),
             (f"mqtts://localhost:{plain.port}", trust, "waiting", "TLS port (usually 8883), or use mqtt://"),
-            (f"mqtt://localhost:{broker.port}", "", "waiting", "a TLS port needs mqtts://")]
+            (f"mqtt://localhost:{broker.port}", "", "stalled", "a TLS port needs mqtts://")]
     relay = bridged.Relay(world, "".join(section(uri, keys + "push = a", name=f"b{at}")
                                          for at, (uri, keys, _, _) in enumerate(rows)))
     for at, (_, _, state, reason) in enumerate(rows):
@@ -86,6 +88,50 @@ def test_refused_login_and_acl_show_their_cause(world):
     assert "cannot read password_file" in str(world.twofold("check", "-c", relay.config).ends(lib.BAD_CONFIG))
     assert "right one" not in relay.relay.err.text()
     relay.stop()
+
+
+def old_broker(answer):
+    """It answers a CONNECT of version 5 with these bytes, and closes."""
+    broker = Limited()
+
+    def take_connect(connection, hello):
+        if hello.version != 5:
+            return Limited.take_connect(broker, connection, hello)
+        broker.hellos.append(hello)
+        connection.send(answer)
+        return False
+    broker.take_connect = take_connect
+    return broker
+
+
+def test_broker_without_version_5_stalls_the_bridge_until_the_version_is_set(world):
+    answers = [wire.packet(wire.CONNACK, body) for body in (b"\0\1", b"\0\x84\0", b"\0\1\0", b"\0\2")] + [b""]
+    brokers = [old_broker(answer) for answer in answers]
+
+    def config(version):
+        return "".join(section(broker, "push = a", version, f"b{at}") for at, broker in enumerate(brokers))
+    relay = bridged.Relay(world, config(5))
+    relay.put("a", *numbers(3))
+    for at, broker in enumerate(brokers):
+        assert relay.bridge(at=at, state="stalled")["reason"].endswith(VERSION_HINT)
+        assert {hello.version for hello in broker.hellos} == {5}
+    relay.reload(config(4))
+    for at, broker in enumerate(brokers):
+        lib.until(broker.bodies, lambda bodies: bodies == numbers(3))
+        relay.bridge(at=at, state="running")
+
+
+def test_close_before_connack_is_no_refusal_if_it_is_single_or_the_broker_has_version_5(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, section(broker, "push = a"))
+    for closes in 1, 3:
+        for _close in range(closes):
+            connection = wire.Connection(broker.listener.accept()[0])
+            connection.expect(wire.CONNECT)
+            connection.close()
+        broker.accept().close()
+    relay.relay.err.wait_for("event=bridge_online", 2)
+    assert VERSION_HINT in relay.relay.events("bridge_offline")[0] and not relay.relay.events("bridge_stalled")
 
 
 def test_message_that_ends_the_connection_is_found(world):

@@ -71,7 +71,7 @@ START_TEST(config_rules_keep_hashes_semicolons_and_spaces)
         ck_assert_str_eq(broker->push.list[0].filter, rows[i][1]);
         ck_assert_str_eq(broker->push.list[0].prefix, rows[i][2]);
         ck_assert(broker->address.is_tls && broker->address.port == 8883 && strcmp(broker->address.host, "::1") == 0);
-        ck_assert(broker->version == 4 && broker->max_qos == 1);
+        ck_assert(broker->version == 5 && broker->max_qos == 1);
         tf_config_free(config);
     }
     tf_config *config = parse("[topic \"a ;b/[1] \"x\"/#\"] # comment\nchannel = c\n");
@@ -91,10 +91,10 @@ START_TEST(config_mistakes_are_named_with_their_line)
         {BROKER "push =\n", "expected a topic filter"},
         {BROKER "push = $SYS/#\n", "neither stored nor bridged"},
         {BROKER "pull = cmd/{self}/#\n", "only the prefix may have {self}"},
-        {BROKER "push = \"#\" a\npull = a/b\n", "f:4: pull: it overlaps the push on line 3"},
+        {BROKER "push = \"#\" a\npull = a/b\nversion = 3.1.1\n", "f:4: pull: it overlaps the push on line 3"},
         {BROKER "push = a\npeer = x\n", "f:4: bridge \"b\" has both peer and broker"},
         {BROKER "push = a\ntls_ca = x\n", "f:4: tls_ca needs a broker with mqtts://"},
-        {BROKER "push = a\npassword_file = x\n", "needs username"},
+        {BROKER "push = a\npassword_file = x\nversion = 3.1.1\n", "needs username"},
         {BROKER "version = 3\n", "expected 3.1.1 or 5"},
         {BROKER, "neither push nor pull"},
         {"[bridge \"b\"]\nbroker = mqtt://me:hunter2@h\n", "cannot hold credentials"},
@@ -120,7 +120,7 @@ START_TEST(config_mistakes_are_named_with_their_line)
         const char *last = errors.list[errors.count - 1].text;
         ck_assert_msg(strstr(last, rows[i][1]) != NULL && strstr(last, "hunter2") == NULL, "%s: %s", rows[i][0], last);
     }
-    tf_config_free(parse(BROKER "push = \"#\"\npull = \"#\"\nversion = 5\n"));
+    tf_config_free(parse(BROKER "push = \"#\"\npull = \"#\"\n"));
     tf_config_free(parse(BROKER "push = \"#\" out\npull = \"#\" in\n"));
     tf_config_free(parse(TOPIC("cars/{sender}/#", "a") TOPIC("cars/{peer}/cmd/#", "{peer}")));
     ck_assert_ptr_nonnull(strstr(errors.warnings[0], "f:3: warning: this [topic] section never applies"));

@@ -19,6 +19,9 @@
 #define FIRST_FILTER_ID (TF_MQTT_OUTFLOW_IDS + 1u)
 #define HEAD_MAX ((size_t)32 << 10) /* of a packet without the payload of a PUBLISH */
 
+#define NOT_ACCEPTED "closed before CONNACK; a TLS port needs mqtts://"
+#define NEEDS_V311 "needs version = 3.1.1, in which it can acknowledge messages that it discards"
+
 /* The state of one connection. */
 typedef struct connection {
     tf_time opened_at;
@@ -47,6 +50,8 @@ struct tf_mqtt_protocol {
     tf_mqtt_phase phase;
     tf_mqtt_ending ending;
     connection c;
+    bool has_connected;      /* at any time, so the broker has this version */
+    unsigned connect_closes; /* before that */
     unsigned subscribe_closes;
     unsigned fallbacks; /* connections in a row that were accepted only without the bridge flag */
     bool is_swept;      /* the session has no QoS 2 ids of an earlier process */
@@ -131,18 +136,26 @@ static void reject(tf_mqtt_protocol *p, tf_time now, uint8_t reason, const char 
 {
     tf_mqtt_ending ending = {.text = why, .cause.reason = reason};
     if (p->phase == TF_MQTT_PHASE_CONNECTING) {
-        ending = (tf_mqtt_ending){.text = "the server did not answer in this version of MQTT", .is_refusal = true};
+        ending = (tf_mqtt_ending){.text = p->config.version == TF_MQTT_V5
+                                              ? "the server did not answer in MQTT 5; an old broker " NEEDS_V311
+                                              : "the server did not answer in this version of MQTT",
+                                  .is_refusal = true};
     } else if (p->config.version == TF_MQTT_V5) {
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_DISCONNECT, .reason = reason});
     }
     end(p, now, ending, false);
 }
 
+/* Some brokers refuse version 5 only by closing the connection. */
 void tf_mqtt_protocol_lost(tf_mqtt_protocol *p, tf_time now)
 {
-    const char *text = is_connected(p) ? "the connection was closed"
-                                       : "the connection was closed before CONNACK; a TLS port needs mqtts://";
-    end(p, now, (tf_mqtt_ending){.text = text}, !p->c.is_paused);
+    tf_mqtt_ending ending = {.text =
+                                 is_connected(p) ? "the connection was closed" : "the connection was " NOT_ACCEPTED};
+    if (p->phase == TF_MQTT_PHASE_CONNECTING && p->config.version == TF_MQTT_V5 && !p->has_connected) {
+        ending.text = NOT_ACCEPTED ", and an old broker " NEEDS_V311;
+        ending.is_refusal = ++p->connect_closes >= CLOSES_ARE_A_REFUSAL;
+    }
+    end(p, now, ending, !p->c.is_paused);
 }
 
 void tf_mqtt_protocol_close(tf_mqtt_protocol *p, tf_time now)
@@ -305,6 +318,10 @@ static tf_mqtt_terms terms_of(const tf_mqtt_protocol *p, tf_time now, const tf_m
 
 static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *connack)
 {
+    if (connack->reason == TF_MQTT_UNSUPPORTED_VERSION && p->config.version == TF_MQTT_V5) {
+        end(p, now, (tf_mqtt_ending){.text = "the broker refuses MQTT 5; it " NEEDS_V311, .is_refusal = true}, false);
+        return;
+    }
     if (connack->reason != TF_MQTT_SUCCESS) {
         end(p, now,
             (tf_mqtt_ending){.text = "the broker refused the connection",
@@ -313,6 +330,7 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
             false);
         return;
     }
+    p->has_connected = true;
     tf_mqtt_terms terms = terms_of(p, now, connack);
     tf_mqtt_outflow_connect(p->config.outflow, &terms);
     uint32_t keepalive = at_most(connack->properties, TF_MQTT_PROP_SERVER_KEEPALIVE, p->config.keepalive_s);

@@ -7,13 +7,13 @@ import lib
 
 from . import clients, wire
 
-VERSION_NAMES = {4: "3.1.1", 5: "5"}
+VERSION_LINES = {4: "version = 3.1.1\n", 5: ""}
 
 
 def section(broker, rules, version=5, name="cloud"):
     """broker: a server on loopback, or a URI."""
     uri = broker if isinstance(broker, str) else f"mqtt://127.0.0.1:{broker.port}"
-    return f'[bridge "{name}"]\nbroker = {uri}\nversion = {VERSION_NAMES[version]}\n{rules}\n'
+    return f'[bridge "{name}"]\nbroker = {uri}\n{VERSION_LINES[version]}{rules}\n'
 
 
 class Relay(clients.Relay):
