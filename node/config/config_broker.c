@@ -243,6 +243,9 @@ void tf_config_check_broker(config_parser *p, size_t at)
         tf_config_complain(p, tf_config_line_of(CONFIG_BRIDGE, "peer", lines),
                            "bridge \"%s\" has both peer and broker; give each a section of its own", bridge->name);
     }
+    if (broker->version == 4 && tf_config_line_of(CONFIG_BRIDGE, "max_qos", lines) == 0) {
+        broker->max_qos = 1; /* in 3.1.1, a broker cannot announce that it lacks QoS 2 */
+    }
     if (broker->version == 4 && broker->password_file[0] != '\0' && broker->username[0] == '\0') {
         tf_config_complain(p, tf_config_line_of(CONFIG_BRIDGE, "password_file", lines),
                            "password_file needs username with version 3.1.1");

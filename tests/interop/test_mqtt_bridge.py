@@ -18,7 +18,7 @@ def check_both_directions(world, version):
     cloud.publish("cloud/cmd/stop", "now", content_type="text/plain")
     relay.counts("pull", sent=2)
     relay.put("door", "open", retain=True, qos=2, properties={"response_topic": "re"})
-    door = cloud.receive("cars/car7/door", "open", qos=1, retain=True)
+    door = cloud.receive("cars/car7/door", "open", qos=2 if version == 5 else 1, retain=True)
     assert door.properties == ({"response_topic": "re"} if version == 5 else {})
     status = relay.bridge(state="running", peer=f"mqtt://127.0.0.1:{broker.port}", reason="")
     assert [row["source"] for row in status["channels"]] == ["mqtt"]

@@ -194,7 +194,7 @@ def test_kills_lose_nothing_in_version_5(world):
 
 def test_qos_2_is_once_across_reconnects(world):
     broker = bridged.Scripted()
-    relay = bridged.Relay(world, section(broker, "push = up\npull = down\nmax_qos = 2"))
+    relay = bridged.Relay(world, section(broker, "push = up\npull = down"))
     first = broker.accept()
     grant(first, code=2)
     relay.put("up", "1", "2", qos=2)
@@ -213,13 +213,19 @@ def test_qos_2_is_once_across_reconnects(world):
 
 
 def test_qos_2_finishes_on_a_slow_link_before_a_reload_reconnects(world):
-    broker, other, rules = bridged.Scripted(), bridged.Scripted(), "push = up\nmax_qos = 2\nclient_id = car\n"
-    relay = bridged.Relay(world, section(broker, rules) + section(other, "push = up", name="qos1"))
+    broker, other = bridged.Scripted(), bridged.Scripted()
+
+    def config(more=""):
+        return section(broker, "push = up\n" + more) + section(other, "push = low\n" + more, name="other")
+    relay = bridged.Relay(world, config())
     first, silent = broker.accept(), other.accept()
+    relay.put("low", "finished", qos=2)
+    silent.receive("low", "finished", qos=2)
+    relay.put("low", "open", qos=1)
+    silent.receive("low", "open", ack=False)
     relay.put("up", "1", qos=2)
     slow = first.receive("up", "1", ack=False, qos=2)
-    silent.receive("up", "1", ack=False)
-    relay.reload(section(broker, rules + "push = added"))
+    relay.reload(config("push = added"))
     silent.expect(wire.DISCONNECT)  # the time for QoS 1 is over
     first.send(wire.ack(wire.PUBREC, slow.id)).expect(wire.PUBREL, id=slow.id)
     first.send(wire.ack(wire.PUBCOMP, slow.id)).expect(wire.DISCONNECT)
@@ -227,9 +233,61 @@ def test_qos_2_finishes_on_a_slow_link_before_a_reload_reconnects(world):
     broker.accept().receive("up", "2")
 
 
+def test_maximum_qos_of_the_broker_is_no_fault_of_a_subscription(world):
+    broker = clients.Mosquitto(world, "max_qos 1\nallow_anonymous true")
+    cloud = broker.raw("cloud").subscribe("up", qos=1)
+    relay = bridged.Relay(world, section(broker, "push = up\npull = down"))
+    assert relay.bridge(state="running")["broker"]["qos_lowered"] == 0
+    assert not relay.relay.events("bridge_qos_lowered")
+    cloud.publish("down", "1")
+    relay.counts("pull", sent=1)
+    relay.put("up", "2", qos=2)
+    cloud.receive("up", "2")
+    relay.counts("broker", qos_lowered=1)
+
+
+def test_pulled_message_keeps_qos_2_by_default_only_in_version_5(world):
+    broker = clients.Mosquitto(world)
+    for version, meta in (5, '{"topic":"down","qos":2}'), (4, '{"topic":"down"}'):
+        relay = bridged.Relay(world, section(broker, "pull = down", version), data=f"v{version}")
+        relay.bridge(state="running")
+        broker.raw("cloud").publish("down", "1", qos=2)
+        relay.counts("pull", sent=1)
+        assert relay.messages()[0]["meta"] == meta
+
+
+def test_window_of_one_in_version_3_loses_nothing_at_mixed_qos(world):
+    broker = clients.Mosquitto(world, "allow_anonymous true\nmax_inflight_messages 1")
+    cloud = broker.paho("cloud").subscribe("up", qos=1)
+    relay, bodies = bridged.Relay(world, ""), numbers(300)
+    for at in range(0, len(bodies), 30):
+        relay.put("up", *bodies[at:at + 25], qos=2)
+        relay.put("up", *bodies[at + 25:at + 30], qos=1)
+    relay.reload(section(broker, "push = up\nmax_qos = 2", 4))
+    for body in bodies:
+        cloud.receive("up", body)
+    relay.counts("push", sent=len(bodies), lost=0, backlog=0)
+
+
+def test_broker_that_mishandles_an_unknown_pubrel_still_gets_messages(world):
+    for closes, qos in (False, 2), (True, 1):
+        broker = Limited(server_keepalive=1)
+
+        def take(connection, got, broker=broker, closes=closes):
+            if got.type == wire.PUBREL and got.id not in broker.unreleased:
+                return not closes
+            return Limited.take(broker, connection, got)
+        broker.take, broker.has_session = take, True
+        relay = bridged.Relay(world, section(broker, "push = up"), data=f"relay{qos}")
+        relay.put("up", "1", qos=2)
+        relay.counts("push", sent=1, backlog=0)
+        assert [got.qos for got in broker.taken] == [qos]
+        relay.counts("broker", qos_lowered=2 - qos)
+
+
 def test_limits_of_the_broker_are_followed(world):
     broker = bridged.Scripted()
-    relay = bridged.Relay(world, section(broker, "push = up\npull = down\nmax_qos = 2"))
+    relay = bridged.Relay(world, section(broker, "push = up\npull = down"))
     relay.put("up", "stale", options=("--expires", "1ms"))
     relay.put("up", "fresh", qos=2, retain=True, options=("--expires", "1h"))
     connection = broker.accept(maximum_qos=0, retain_available=0)
@@ -302,7 +360,7 @@ def test_reloads_touch_only_changed_bridges_and_unsubscribe(world):
     assert (grant(connection), grant(connection)) == ("a", "b/#")
     relay.reload(kept + section(broker, "pull = a\npull = c"))
     connection.expect(wire.DISCONNECT)
-    connection = broker.accept(present=True)
+    connection = bridged.answer_releases(broker.accept(present=True))
     assert (grant(connection), grant(connection), grant(connection, wire.UNSUBSCRIBE)) == ("a", "c", "b/#")
     relay.bridge(at=1, state="running")
     relay.reload(kept)

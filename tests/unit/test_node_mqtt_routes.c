@@ -71,7 +71,7 @@ START_TEST(config_rules_keep_hashes_semicolons_and_spaces)
         ck_assert_str_eq(broker->push.list[0].filter, rows[i][1]);
         ck_assert_str_eq(broker->push.list[0].prefix, rows[i][2]);
         ck_assert(broker->address.is_tls && broker->address.port == 8883 && strcmp(broker->address.host, "::1") == 0);
-        ck_assert(broker->version == 5 && broker->max_qos == 1);
+        ck_assert(broker->version == 5 && broker->max_qos == 2);
         tf_config_free(config);
     }
     tf_config *config = parse("[topic \"a ;b/[1] \"x\"/#\"] # comment\nchannel = c\n");

@@ -115,7 +115,8 @@ static void on_granted(void *ctx, const tf_mqtt_remote_filter *filter, uint8_t q
 {
     tf_mqtt_bridge *bridge = ctx;
     tf_mqtt_ledger_note_grant(bridge->ledger, tf_edge_now());
-    if (qos < bridge->context.settings->max_qos) {
+    const bool is_unacknowledged = qos == 0 && bridge->context.settings->max_qos > 0;
+    if (qos < tf_mqtt_outflow_terms(bridge->outflow)->max_qos || is_unacknowledged) {
         bridge->lowered_filters++;
         TF_MQTT_BRIDGE_LOG(&bridge->context, TF_LOG_WARN, "bridge_qos_lowered",
                            tf_log_bytes("filter", tf_slice_of(filter->text, filter->len)), tf_log_uint("qos", qos),
@@ -523,7 +524,7 @@ bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
 
 void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, tf_time qos2_limit, bool unsubscribes)
 {
-    const bool has_qos2 = bridge->is_open && bridge->context.settings->max_qos == 2;
+    const bool has_qos2 = tf_mqtt_protocol_has_open_qos2(bridge->protocol);
     bridge->drain_by = tf_time_min(bridge->drain_by, now + (has_qos2 ? qos2_limit : DRAIN_LIMIT));
     tf_mqtt_protocol_drain(bridge->protocol, now, unsubscribes);
     tf_mqtt_push_drain(bridge->push);

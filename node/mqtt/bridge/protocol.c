@@ -35,6 +35,7 @@ typedef struct connection {
     size_t held;     /* input that was offered and not used */
     bool is_paused;
     bool is_sweeping;
+    uint64_t open_qos2; /* the bridge's unfinished exchanges, a bit for each packet id */
     bool is_persistent;
     bool has_bridge_flag;
     tf_time ping_every;
@@ -52,6 +53,7 @@ struct tf_mqtt_protocol {
     connection c;
     bool has_connected;      /* at any time, so the broker has this version */
     unsigned connect_closes; /* before that */
+    unsigned sweep_closes;
     unsigned subscribe_closes;
     unsigned fallbacks; /* connections in a row that were accepted only without the bridge flag */
     bool is_swept;      /* the session has no QoS 2 ids of an earlier process */
@@ -118,7 +120,9 @@ static void end(tf_mqtt_protocol *p, tf_time now, tf_mqtt_ending ending, bool bl
     if (p->phase == TF_MQTT_PHASE_OFFLINE) {
         return;
     }
-    if (blames && p->phase == TF_MQTT_PHASE_SUBSCRIBING && ++p->subscribe_closes >= CLOSES_ARE_A_REFUSAL) {
+    if (p->c.is_sweeping) {
+        p->sweep_closes++;
+    } else if (blames && p->phase == TF_MQTT_PHASE_SUBSCRIBING && ++p->subscribe_closes >= CLOSES_ARE_A_REFUSAL) {
         ending.text = "the connection ends each time the bridge subscribes";
         ending.is_refusal = true;
     }
@@ -197,6 +201,7 @@ static bool is_shared(const tf_mqtt_remote_filter *filter)
 static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
 {
     bool is_v5 = p->config.version == TF_MQTT_V5;
+    const uint8_t qos = tf_mqtt_outflow_terms(p->config.outflow)->max_qos;
     for (size_t i = 0; i < p->config.filter_count; i++) {
         tf_mqtt_remote_filter *filter = &p->config.filters[i];
         if (filter->state != state || filter->is_asked) {
@@ -208,7 +213,7 @@ static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
         tf_wr_init(&w, entry, sizeof(entry));
         tf_mqtt_subscription_write(&w, type,
                                    &(tf_mqtt_subscription){.filter = tf_slice_of(filter->text, filter->len),
-                                                           .qos = p->config.max_qos,
+                                                           .qos = qos,
                                                            .no_local = is_v5 && !is_shared(filter),
                                                            .retain_as_published = is_v5});
         put(p, &(tf_mqtt_packet){
@@ -316,6 +321,30 @@ static tf_mqtt_terms terms_of(const tf_mqtt_protocol *p, tf_time now, const tf_m
                            .round_trip = now - p->c.opened_at};
 }
 
+/* A new message under an id that an earlier process left unreleased would be taken for a duplicate, so the first
+ * connection *sweeps* the session: it releases every QoS 2 id. Some brokers close at an id that they do not hold. They
+ * get QoS 1, which needs no sweep, until the next connection tries again. */
+static void plan_sweep(tf_mqtt_protocol *p, tf_mqtt_terms *terms)
+{
+    p->is_swept = p->is_swept || !terms->has_session;
+    if (p->is_swept || terms->max_qos < 2) {
+        return;
+    }
+    if (p->sweep_closes < CLOSES_ARE_A_REFUSAL) {
+        p->c.is_sweeping = true;
+    } else {
+        p->sweep_closes--;
+        terms->max_qos = 1;
+    }
+}
+
+static void finish_sweep(tf_mqtt_protocol *p)
+{
+    p->c.is_sweeping = false;
+    p->is_swept = true;
+    check_online(p);
+}
+
 static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *connack)
 {
     if (connack->reason == TF_MQTT_UNSUPPORTED_VERSION && p->config.version == TF_MQTT_V5) {
@@ -332,6 +361,7 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
     }
     p->has_connected = true;
     tf_mqtt_terms terms = terms_of(p, now, connack);
+    plan_sweep(p, &terms);
     tf_mqtt_outflow_connect(p->config.outflow, &terms);
     uint32_t keepalive = at_most(connack->properties, TF_MQTT_PROP_SERVER_KEEPALIVE, p->config.keepalive_s);
     p->c.ping_every = (keepalive != 0 ? keepalive : p->config.keepalive_s) * TF_SECOND * 3 / 4;
@@ -346,10 +376,7 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
     p->phase = TF_MQTT_PHASE_SUBSCRIBING;
     if (!terms.has_session) {
         tf_mqtt_intake_forget_ids(&p->intake);
-        p->is_swept = true;
     }
-    /* A new message under an id that an earlier process left unreleased would be taken for a duplicate. */
-    p->c.is_sweeping = !p->is_swept && terms.max_qos == 2;
     for (uint16_t id = 1; p->c.is_sweeping && id <= TF_MQTT_OUTFLOW_QOS2_IDS; id++) {
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = id});
     }
@@ -385,6 +412,9 @@ static void take_pingresp(tf_mqtt_protocol *p, tf_time now)
         return;
     }
     tf_mqtt_outflow_ponged(p->config.outflow, now, now - c->pinged_at);
+    if (c->is_sweeping) { /* the broker has read the PUBRELs, and does not answer those of unknown ids */
+        finish_sweep(p);
+    }
     if (waiting_since(p) >= c->checked_at) {
         c->checked_at = c->pinged_at;
         c->proven_at = now;
@@ -453,6 +483,12 @@ static bool wants_ping(const tf_mqtt_protocol *p)
     return p->c.pings == 0 && tf_mqtt_outflow_wants_ping(p->config.outflow);
 }
 
+static uint64_t qos2_bit(uint16_t id)
+{
+    _Static_assert(TF_MQTT_OUTFLOW_QOS2_IDS <= 64, "each id has a bit");
+    return id >= 1 && id <= TF_MQTT_OUTFLOW_QOS2_IDS ? (uint64_t)1 << (id - 1) : 0;
+}
+
 bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms)
 {
     tf_mqtt_packet packet;
@@ -460,6 +496,7 @@ bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms)
         return false;
     }
     if (!wants_ping(p) && tf_mqtt_outflow_next(p->config.outflow, now, wall_ms, &packet)) {
+        p->c.open_qos2 |= qos2_bit(packet.id);
         put(p, &packet);
         return true;
     }
@@ -515,10 +552,11 @@ static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, con
 
 static void take_ack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *packet)
 {
+    if (packet->type == TF_MQTT_PUBCOMP || packet->reason >= TF_MQTT_UNSPECIFIED_ERROR) {
+        p->c.open_qos2 &= ~qos2_bit(packet->id);
+    }
     if (p->c.is_sweeping && packet->type == TF_MQTT_PUBCOMP && packet->id == TF_MQTT_OUTFLOW_QOS2_IDS) {
-        p->c.is_sweeping = false;
-        p->is_swept = true;
-        check_online(p);
+        finish_sweep(p);
     } else if (tf_mqtt_outflow_answer(p->config.outflow, now, packet)) {
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = packet->id});
     }
@@ -641,6 +679,11 @@ void tf_mqtt_protocol_drain(tf_mqtt_protocol *p, tf_time now, bool unsubscribes)
         filter->state = is_wanted(filter) ? TF_MQTT_FILTER_OBSOLETE : filter->state;
     }
     ask(p, now, TF_MQTT_FILTER_OBSOLETE);
+}
+
+bool tf_mqtt_protocol_has_open_qos2(const tf_mqtt_protocol *p)
+{
+    return is_connected(p) && (p->c.open_qos2 != 0 || p->intake.unreleased > 0);
 }
 
 bool tf_mqtt_protocol_is_idle(const tf_mqtt_protocol *p)

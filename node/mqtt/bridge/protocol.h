@@ -107,6 +107,8 @@ tf_time tf_mqtt_protocol_deadline(const tf_mqtt_protocol *p);
 
 /* Starts no further exchange. With `unsubscribes`, it removes its filters from the session. */
 void tf_mqtt_protocol_drain(tf_mqtt_protocol *p, tf_time now, bool unsubscribes);
+/* A QoS 2 exchange is unfinished on this connection, in either direction. */
+bool tf_mqtt_protocol_has_open_qos2(const tf_mqtt_protocol *p);
 /* No answer is due in either direction. */
 bool tf_mqtt_protocol_is_idle(const tf_mqtt_protocol *p);
 

@@ -57,9 +57,18 @@ class Scripted:
         return connection.send(wire.packet(wire.CONNACK, body))
 
 
-def grant(connection, kind=wire.SUBSCRIBE, code=1):
-    """Answers the next SUBSCRIBE or UNSUBSCRIBE, and returns its filter."""
+def answer_releases(connection):
+    """A new bridge begins a resumed session by releasing each of its QoS 2 packet ids."""
+    for number in range(1, 65):
+        connection.expect(wire.PUBREL, id=number)
+        connection.send(wire.ack(wire.PUBCOMP, number))
+    return connection
+
+
+def grant(connection, kind=wire.SUBSCRIBE, code=None):
+    """Answers the next SUBSCRIBE or UNSUBSCRIBE, by default with the QoS that it asks for, and returns its filter."""
     request = connection.expect(kind)
+    code = request.payload[-1] & 3 if code is None else code
     codes = bytes([code]) if kind == wire.SUBSCRIBE else bytes(connection.version == 5)
     connection.send(wire.packet(kind + 1, wire.u16(request.id) + wire.properties(connection.version, {}) + codes))
     return wire.Cursor(request.payload).read(str)
