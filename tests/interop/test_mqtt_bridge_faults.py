@@ -388,6 +388,76 @@ def test_full_store_holds_back_the_broker(world):
         assert relay.stored() == numbers(60, 100000)
 
 
+def check_closed_target(world, *options):
+    broker = clients.Mosquitto(world)
+    cloud = broker.raw("cloud").subscribe("up", qos=1)
+    for version, qos, remedy in (5, 1, "delete"), (5, 2, "reload"), (4, 1, "restart"):
+        name = "jobs-" + remedy
+        config = (f'[topic "job/#"]\nchannel = {name}\n[topic "up"]\nchannel = up-{remedy}\n'
+                  f'[topic "other"]\nchannel = other-{remedy}\n' +
+                  section(broker, "push = up\npull = job/#\npull = other", version, remedy))
+        relay = bridged.Relay(world, config, *options, data=remedy)
+        relay.bridge(state="running")
+        relay.put("job/a", "old", channel=name)
+        relay.channel("close", name)
+        for body in numbers(5):
+            cloud.publish("job/a", body, qos=qos).publish("other", body, qos=qos)
+        cloud.publish("job/a", "gone", qos=0)
+        relay.bridge(f"{name}: channel_closed", state="stalled", subject=name)
+        relay.counts("pull", sent=5, lost=1)
+        relay.put("up", *numbers(300), channel="up-" + remedy)
+        for body in numbers(300):
+            cloud.receive("up", body)
+        assert len(relay.relay.events("bridge_online")) == 1
+
+        if remedy == "restart":
+            relay.stop()
+            relay.start()
+            relay.bridge(f"{name}: channel_closed", state="stalled")
+        cloud.publish("job/state", "value", qos=qos, retain=True)
+        if remedy == "reload":
+            relay.reload(config.replace(name, name := "moved"))
+        else:
+            relay.channel("delete", name)
+        cloud.publish("job/a", "next", qos=qos)
+        relay.bridge(state="running")
+        relay.put("up", "last", channel="up-" + remedy)
+        cloud.receive("up", "last")
+        cloud.publish("job/a", "last", qos=qos)
+        world.sub(relay.relay.uri, name, "--from", "first", "--wait-for-channel").out.wait_for("last")
+        assert relay.stored(name) == numbers(5) + ["value", "next", "last"]
+        assert relay.stored("other-" + remedy) == numbers(5)
+        relay.stop()
+        cloud.publish("job/state", "", retain=True)
+
+
+def test_pull_into_a_closed_channel_waits_at_the_broker(world):
+    check_closed_target(world)
+
+
+@postgres.with_servers
+def test_pull_into_a_closed_channel_waits_at_the_broker_on_postgres(world, start):
+    check_closed_target(world, "--store", start().url)
+
+
+def test_channel_that_closes_during_a_pull_loses_nothing(world):
+    broker = clients.Mosquitto(world, "allow_anonymous true\nmax_queued_messages 100000")
+    relay = bridged.Relay(world, section(broker, "pull = a"))
+    relay.bridge(state="running")
+    cloud, bodies = broker.raw("cloud").publish("a", "first", qos=2), ["first"]
+    relay.counts("pull", sent=1)
+    close = world.twofold("channel", "close", "-i", world.key("pub"), relay.relay.uri, "mqtt")
+    while close.is_running():
+        bodies.append(str(len(bodies)))
+        cloud.publish("a", bodies[-1], qos=2)
+    cloud.publish("a", "last", qos=2)
+    relay.bridge("mqtt: channel_closed", state="stalled")
+    before = relay.stored()
+    relay.channel("delete", "mqtt")
+    relay.counts("pull", sent=len(bodies) + 1, lost=0)
+    assert before + relay.stored() == bodies + ["last"]
+
+
 @lib.long
 @postgres.with_servers
 def test_one_relay_of_a_shared_store_runs_the_bridge(world, start):

@@ -38,6 +38,34 @@ void tf_mqtt_intake_settle(tf_mqtt_intake *intake, uint64_t ticket)
     entry_of(intake, ticket)->is_settled = true;
 }
 
+bool tf_mqtt_intake_decline(tf_mqtt_intake *intake, uint64_t ticket)
+{
+    tf_mqtt_intake_entry *entry = entry_of(intake, ticket);
+    tf_mqtt_intake_settle(intake, ticket);
+    entry->needs_ack = false;
+    if (entry->qos != 2) {
+        return entry->qos == 1;
+    }
+    tf_mqtt_intake_release(intake, entry->id);
+    for (uint64_t later = ticket + 1; later < intake->next; later++) {
+        tf_mqtt_intake_entry *resend = entry_of(intake, later);
+        if (resend->id == entry->id && resend->is_settled) { /* it was taken for a duplicate */
+            resend->needs_ack = false;
+        }
+    }
+    return true;
+}
+
+bool tf_mqtt_intake_owes_ack(const tf_mqtt_intake *intake)
+{
+    for (uint64_t ticket = intake->first; ticket < intake->next; ticket++) {
+        if (intake->ring[ticket % TF_MQTT_INTAKE_MAX].needs_ack) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool tf_mqtt_intake_next_ack(tf_mqtt_intake *intake, tf_mqtt_packet *out)
 {
     while (intake->first < intake->next && entry_of(intake, intake->first)->is_settled) {

@@ -31,6 +31,9 @@ bool tf_mqtt_intake_is_resend(const tf_mqtt_intake *intake, const tf_mqtt_packet
 void tf_mqtt_intake_add(tf_mqtt_intake *intake, const tf_mqtt_packet *publish, bool is_settled);
 /* The message is committed, or discarded for good. */
 void tf_mqtt_intake_settle(tf_mqtt_intake *intake, uint64_t ticket);
+/* The message is not stored, and gets no ack. False: it has QoS 0, so the broker will not send it again. */
+bool tf_mqtt_intake_decline(tf_mqtt_intake *intake, uint64_t ticket);
+bool tf_mqtt_intake_owes_ack(const tf_mqtt_intake *intake);
 /* The next PUBACK or PUBREC that is due. */
 bool tf_mqtt_intake_next_ack(tf_mqtt_intake *intake, tf_mqtt_packet *out);
 void tf_mqtt_intake_release(tf_mqtt_intake *intake, uint16_t id);

@@ -34,6 +34,8 @@ typedef struct connection {
     size_t skipping; /* bytes */
     size_t held;     /* input that was offered and not used */
     bool is_paused;
+    bool has_declined;
+    bool is_recalling; /* the connection ends once no ack is due */
     bool is_sweeping;
     uint64_t open_qos2; /* the bridge's unfinished exchanges, a bit for each packet id */
     bool is_persistent;
@@ -162,14 +164,30 @@ void tf_mqtt_protocol_lost(tf_mqtt_protocol *p, tf_time now)
     end(p, now, ending, !p->c.is_paused);
 }
 
-void tf_mqtt_protocol_close(tf_mqtt_protocol *p, tf_time now)
+static void disconnect(tf_mqtt_protocol *p, tf_time now, const char *why)
 {
     if (is_connected(p)) {
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_DISCONNECT});
         tf_mqtt_outflow_leave(p->config.outflow);
     }
     p->c.has_bridge_flag = false; /* it is not the cause */
-    end(p, now, (tf_mqtt_ending){.text = "the bridge has disconnected"}, false);
+    end(p, now, (tf_mqtt_ending){.text = why}, false);
+}
+
+void tf_mqtt_protocol_close(tf_mqtt_protocol *p, tf_time now)
+{
+    disconnect(p, now, "the bridge has disconnected");
+}
+
+/* Pushes continue until the pull is ready, because the store may take long. */
+static bool is_about_to_reconnect(const tf_mqtt_protocol *p)
+{
+    return p->c.is_recalling && !tf_mqtt_intake_owes_ack(&p->intake);
+}
+
+static bool is_due_to_reconnect(const tf_mqtt_protocol *p)
+{
+    return is_about_to_reconnect(p) && tf_mqtt_outflow_waiting_since(p->config.outflow) == TF_NEVER;
 }
 
 static bool is_about_the_connection(uint8_t reason)
@@ -445,6 +463,9 @@ tf_time tf_mqtt_protocol_deadline(const tf_mqtt_protocol *p)
     if (!is_connected(p)) {
         return p->phase == TF_MQTT_PHASE_CONNECTING ? p->c.opened_at + CONNACK_LIMIT : TF_NEVER;
     }
+    if (is_due_to_reconnect(p)) {
+        return 0;
+    }
     return tf_time_min(p->c.resubscribe_at, tf_time_min(ping_deadline(p), silence_deadline(p)));
 }
 
@@ -456,6 +477,10 @@ void tf_mqtt_protocol_tick(tf_mqtt_protocol *p, tf_time now, size_t undelivered)
     }
     if (!is_connected(p)) {
         end(p, now, (tf_mqtt_ending){.text = "no CONNACK within 30 s"}, false);
+        return;
+    }
+    if (is_due_to_reconnect(p)) {
+        disconnect(p, now, "the bridge reconnects to get the messages that wait at the broker");
         return;
     }
     uint64_t delivered = c->written > undelivered ? c->written - undelivered : 0;
@@ -492,7 +517,7 @@ static uint64_t qos2_bit(uint16_t id)
 bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms)
 {
     tf_mqtt_packet packet;
-    if (p->phase != TF_MQTT_PHASE_ONLINE || p->is_draining) {
+    if (p->phase != TF_MQTT_PHASE_ONLINE || p->is_draining || is_about_to_reconnect(p)) {
         return false;
     }
     if (!wants_ping(p) && tf_mqtt_outflow_next(p->config.outflow, now, wall_ms, &packet)) {
@@ -520,6 +545,20 @@ void tf_mqtt_protocol_settle(tf_mqtt_protocol *p, uint64_t ticket)
     put_acks(p);
 }
 
+bool tf_mqtt_protocol_decline(tf_mqtt_protocol *p, uint64_t ticket)
+{
+    const bool is_kept = tf_mqtt_intake_decline(&p->intake, ticket);
+    p->c.has_declined = true;
+    put_acks(p);
+    return is_kept;
+}
+
+bool tf_mqtt_protocol_recall(tf_mqtt_protocol *p)
+{
+    p->c.is_recalling = is_connected(p) && p->c.has_declined;
+    return !p->c.is_recalling;
+}
+
 void tf_mqtt_protocol_abandon(tf_mqtt_protocol *p)
 {
     TF_ASSERT(p->phase == TF_MQTT_PHASE_OFFLINE);
@@ -534,7 +573,8 @@ uint64_t tf_mqtt_protocol_unsettled(const tf_mqtt_protocol *p)
 /* False: input pauses. */
 static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, const char *fault)
 {
-    if (p->is_draining && publish->qos > 0) { /* the broker sends it again on the next connection */
+    if ((p->is_draining || p->c.is_recalling) &&
+        publish->qos > 0) { /* the broker sends it again on the next connection */
         return true;
     }
     if (!tf_mqtt_intake_has_room(&p->intake)) {
@@ -543,7 +583,9 @@ static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, con
     tf_mqtt_verdict verdict = tf_mqtt_intake_is_resend(&p->intake, publish)
                                   ? TF_MQTT_VERDICT_DISCARDED
                                   : p->config.message(p->config.ctx, publish, fault, p->intake.next);
-    if (verdict != TF_MQTT_VERDICT_LATER) {
+    if (verdict == TF_MQTT_VERDICT_DECLINED) {
+        p->c.has_declined = true;
+    } else if (verdict != TF_MQTT_VERDICT_LATER) {
         tf_mqtt_intake_add(&p->intake, publish, verdict == TF_MQTT_VERDICT_DISCARDED);
         put_acks(p);
     }

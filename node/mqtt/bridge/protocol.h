@@ -29,9 +29,10 @@ typedef struct tf_mqtt_remote_filter {
 } tf_mqtt_remote_filter;
 
 typedef enum tf_mqtt_verdict {
-    TF_MQTT_VERDICT_STORING, /* tf_mqtt_protocol_settle follows */
+    TF_MQTT_VERDICT_STORING, /* tf_mqtt_protocol_settle or tf_mqtt_protocol_decline follows */
     TF_MQTT_VERDICT_DISCARDED,
-    TF_MQTT_VERDICT_LATER /* input pauses, and the message is offered again */
+    TF_MQTT_VERDICT_DECLINED, /* it gets no ack, so the broker keeps it for the next connection */
+    TF_MQTT_VERDICT_LATER     /* input pauses, and the message is offered again */
 } tf_mqtt_verdict;
 
 /* Everything is borrowed, and the protocol changes the state of the filters. The callbacks must not call it. */
@@ -93,6 +94,11 @@ void tf_mqtt_protocol_close(tf_mqtt_protocol *p, tf_time now);
 size_t tf_mqtt_protocol_receive(tf_mqtt_protocol *p, tf_time now, tf_slice input, size_t *needed);
 /* The message with this ticket is committed, or discarded for good. */
 void tf_mqtt_protocol_settle(tf_mqtt_protocol *p, uint64_t ticket);
+/* Changes its verdict to TF_MQTT_VERDICT_DECLINED. False: it has QoS 0, so it is lost. */
+bool tf_mqtt_protocol_decline(tf_mqtt_protocol *p, uint64_t ticket);
+/* True if this connection has declined no message. Otherwise it ends as soon as that repeats nothing, so that the broker
+ * sends those messages again. */
+bool tf_mqtt_protocol_recall(tf_mqtt_protocol *p);
 /* While offline: the open tickets will not be settled. */
 void tf_mqtt_protocol_abandon(tf_mqtt_protocol *p);
 /* Messages that were received and are not acknowledged yet. */

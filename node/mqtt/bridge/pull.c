@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "node/base/backoff.h"
+#include "node/hub/hub_ready.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/codec/meta.h"
@@ -11,14 +13,19 @@
 #include "node/sys/edge_mem.h"
 
 #define RETRIES_ARE_A_STALL (2 * TF_SECOND)
+#define CHECK_CLOSED_EVERY TF_SECOND
 
-/* A channel with sends that are not answered. An idle one is closed, so it cannot outlast a deletion. */
+/* A channel with sends that are not answered, or a closed channel whose messages wait at the broker. Any other target is
+ * freed, so it cannot outlast a deletion. */
 typedef struct target {
     tf_list_node in_pull;
     tf_local_channel *local;
     tf_inbox inbox;
     size_t unanswered;
     uint64_t retained_end; /* the ticket after that of its last retained message */
+    bool is_closed;        /* its messages are declined until the broker sends them again, from the first */
+    bool is_due;           /* they should be tried again */
+    tf_time retry_at;      /* not earlier, unless the hub can tell whether the channel is still closed */
     char name[TF_CHANNEL_NAME_MAX + 1];
 } target;
 
@@ -30,6 +37,9 @@ struct tf_mqtt_pull {
     uint64_t mark;
     uint64_t last_id;
     bool has_failed;
+    uintptr_t routes;    /* the address of those of the last run, to notice a reload */
+    tf_time check_at;    /* of closed targets */
+    tf_time retry_pause; /* for a closed channel that only a send reveals, as in a mirror */
     tf_bridge_counts counts;
     tf_mqtt_problem problem;
     char stalled_channel[TF_CHANNEL_NAME_MAX + 1];
@@ -58,6 +68,12 @@ static void close_targets(tf_mqtt_pull *pull)
     }
 }
 
+static tf_refusal predict(const tf_mqtt_pull *pull, const target *t)
+{
+    const tf_args_ready request = {.method = TF_READY_SEND, .channel = tf_slice_str(t->name)};
+    return tf_hub_predict_refusal(pull->context->view.hub, NULL, &request);
+}
+
 /* NULL: out of memory. */
 static target *target_for(tf_mqtt_pull *pull, tf_slice name)
 {
@@ -74,6 +90,7 @@ static target *target_for(tf_mqtt_pull *pull, tf_slice name)
     memcpy(t->name, name.data, name.len);
     tf_inbox_init(&t->inbox, &pull->ready, t);
     t->inbox.is_pull = true;
+    t->is_closed = predict(pull, t) == TF_REFUSAL_CHANNEL_CLOSED;
     tf_local_set_inbox(t->local, &t->inbox);
     tf_list_append(&pull->targets, &t->in_pull);
     return t;
@@ -108,6 +125,21 @@ static void stall(tf_mqtt_pull *pull, tf_slice channel, tf_slice code, tf_slice 
                    (const char *)channel.data);
     (void)tf_why(reason, "%.*s", (int)text.len, (const char *)text.data);
     tf_mqtt_problem_set(&pull->problem, pull->context, pull->stalled_channel, code, reason);
+}
+
+static void stall_on_closed(tf_mqtt_pull *pull, const target *t)
+{
+    if (!tf_mqtt_problem_is_set(&pull->problem)) {
+        stall(pull, tf_slice_str(t->name), tf_refusal_code(TF_REFUSAL_CHANNEL_CLOSED),
+              tf_slice_str("its messages wait at the broker; delete the channel, or give their topics another one"));
+    }
+}
+
+static void end_stall(tf_mqtt_pull *pull, const target *t)
+{
+    if (!pull->has_failed && strcmp(pull->stalled_channel, t->name) == 0) {
+        tf_mqtt_problem_clear(&pull->problem, pull->context, t->name);
+    }
 }
 
 /* One message that can never be stored must not hold up all others. */
@@ -162,6 +194,13 @@ static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, 
         }
     }
     target *t = target_for(pull, tf_mqtt_target_channel(route));
+    if (t != NULL && t->is_closed) {
+        if (publish->qos == 0 && !publish->retain) {
+            (void)discard(pull, "target", tf_slice_str(t->name), tf_refusal_code(TF_REFUSAL_CHANNEL_CLOSED));
+        }
+        stall_on_closed(pull, t);
+        return TF_MQTT_VERDICT_DECLINED;
+    }
     tf_err err = t != NULL ? tf_local_send(t->local, &send) : TF_ERR_NOMEM;
     if (err == TF_OK) {
         t->unanswered++;
@@ -206,8 +245,7 @@ tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publ
 static bool is_final(tf_slice code)
 {
     tf_refusal refusal = tf_refusal_find(code);
-    return refusal == TF_REFUSAL_MESSAGE_TOO_LARGE || refusal == TF_REFUSAL_INVALID_MESSAGE ||
-           refusal == TF_REFUSAL_CHANNEL_CLOSED;
+    return refusal == TF_REFUSAL_MESSAGE_TOO_LARGE || refusal == TF_REFUSAL_INVALID_MESSAGE;
 }
 
 static void take_ack(tf_mqtt_pull *pull, target *t, const tf_node_event *ack)
@@ -218,6 +256,23 @@ static void take_ack(tf_mqtt_pull *pull, target *t, const tf_node_event *ack)
     }
 }
 
+static void decline(tf_mqtt_pull *pull, target *t, tf_mqtt_protocol *protocol, const tf_node_event *refusal)
+{
+    if (!t->is_closed) {
+        pull->retry_pause = tf_time_min(2 * pull->retry_pause + CHECK_CLOSED_EVERY, TF_COSTLY_PAUSE_MAX);
+        t->retry_at = tf_edge_now() + pull->retry_pause;
+        t->is_closed = true;
+    }
+    if (refusal->cookie < t->retained_end) { /* or it would be taken for a replay */
+        tf_mqtt_ledger_forget_retained(pull->ledger);
+    }
+    if (!tf_mqtt_protocol_decline(protocol, refusal->cookie)) {
+        (void)discard(pull, "target", tf_slice_str(t->name), refusal->code);
+    }
+    t->unanswered--;
+    tf_local_resume(t->local);
+}
+
 static void take_answers(tf_mqtt_pull *pull, target *t, tf_mqtt_protocol *protocol)
 {
     for (const tf_node_event *event; (event = tf_local_peek(t->local)) != NULL; tf_local_pop(t->local)) {
@@ -226,26 +281,65 @@ static void take_answers(tf_mqtt_pull *pull, target *t, tf_mqtt_protocol *protoc
         } else if (event->type == TF_EVENT_REFUSED && is_final(event->code)) {
             (void)discard(pull, "target", tf_slice_str(t->name), event->code);
             tf_local_resume(t->local);
+        } else if (event->type == TF_EVENT_REFUSED && tf_refusal_find(event->code) == TF_REFUSAL_CHANNEL_CLOSED) {
+            decline(pull, t, protocol, event);
+            continue;
         } else {
             pull->has_failed = true;
             stall(pull, tf_slice_str(t->name), event->code, event->text);
             continue;
         }
-        if (!pull->has_failed && strcmp(pull->stalled_channel, t->name) == 0) {
-            tf_mqtt_problem_clear(&pull->problem, pull->context, t->name);
-        }
+        end_stall(pull, t);
         t->unanswered--;
         tf_mqtt_protocol_settle(protocol, event->cookie);
     }
 }
 
+static void check_closed(const tf_mqtt_pull *pull, target *t, tf_time now)
+{
+    const tf_refusal refusal = predict(pull, t);
+    if (refusal == TF_REFUSAL_CHANNEL_CLOSED) {
+        t->retry_at = 0;
+    } else if (refusal != TF_REFUSAL_UNAVAILABLE && now >= t->retry_at) {
+        t->is_due = true;
+    }
+}
+
+/* A reload may have given the waiting topics another channel, so it also makes a closed target due. */
+static void watch_closed(tf_mqtt_pull *pull, tf_mqtt_protocol *protocol, tf_time now, tf_time *deadline)
+{
+    const bool has_reloaded = pull->routes != (uintptr_t)pull->context->routes;
+    const bool checks = now >= pull->check_at;
+    pull->routes = (uintptr_t)pull->context->routes;
+    pull->check_at = checks ? now + CHECK_CLOSED_EVERY : pull->check_at;
+    for (target *t = NULL; (t = next_target(pull, t)) != NULL;) {
+        if (!t->is_closed) {
+            continue;
+        }
+        if (checks) {
+            check_closed(pull, t, now);
+        }
+        t->is_due = t->is_due || has_reloaded;
+        if (t->is_due && tf_mqtt_protocol_recall(protocol) && t->unanswered == 0) {
+            t->is_closed = false;
+            end_stall(pull, t);
+        } else {
+            stall_on_closed(pull, t);
+            *deadline = tf_time_min(*deadline, pull->check_at);
+        }
+    }
+}
+
 bool tf_mqtt_pull_run(tf_mqtt_pull *pull, tf_mqtt_protocol *protocol, tf_time now, tf_time *deadline)
 {
+    for (target *t = NULL; (t = next_target(pull, t)) != NULL;) {
+        take_answers(pull, t, protocol);
+    }
+    watch_closed(pull, protocol, now, deadline);
     for (target *t = next_target(pull, NULL), *next = NULL; t != NULL; t = next) {
         next = next_target(pull, t);
-        take_answers(pull, t, protocol);
         const tf_inbox *inbox = &t->inbox;
-        if (t->unanswered == 0) {
+        if (t->unanswered == 0 && !t->is_closed) {
             close_target(t);
         } else if (inbox->retried != TF_REFUSAL_NONE && !tf_mqtt_problem_is_set(&pull->problem)) {
             *deadline = tf_time_min(*deadline, inbox->retried_since + RETRIES_ARE_A_STALL);
