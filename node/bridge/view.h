@@ -6,7 +6,8 @@
 
 typedef struct tf_bridge_view {
     const char *name;
-    const char *peer; /* or the URI of a broker */
+    const char *stored_name; /* in the cursors of a bridge to a broker; otherwise "" */
+    const char *peer;        /* or the URI of a broker */
     const void *bridge;
     /* Like tf_bridge_get_status and tf_bridge_next_channel. */
     void (*get_status)(const void *bridge, tf_bridge_status *out);

@@ -35,6 +35,7 @@ tf_library(tf_mqtt
         mqtt/bridge/intake.c
         mqtt/bridge/lease.c
         mqtt/bridge/ledger.c
+        mqtt/bridge/names.c
         mqtt/bridge/outflow.c
         mqtt/bridge/outflow_refusal.c
         mqtt/bridge/pace.c

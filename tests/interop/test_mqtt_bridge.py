@@ -130,7 +130,7 @@ def test_renamed_bridge_reports_what_was_deleted_before_it_was_sent(world):
     relay.put("a", "1", "2", "3")
     broker.accept().receive("a", "1", ack=False)
     relay.channel("trim", "mqtt", "--before", "3")
-    relay.reload(section(broker, "push = a", name="renamed"))
+    relay.reload(section(broker, "push = a\nkeepalive = 20s", name="renamed"))  # a new connection
     relay.counts("push", lost=2, backlog=1)
 
 

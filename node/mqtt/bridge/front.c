@@ -7,6 +7,7 @@
 #include "node/hub/hub_table.h"
 #include "node/mqtt/bridge/bridge.h"
 #include "node/mqtt/bridge/lease.h"
+#include "node/mqtt/bridge/names.h"
 #include "node/mqtt/bridge/push.h"
 #include "node/mqtt/topics/eras_front.h"
 #include "node/mqtt/topics/peers.h"
@@ -40,6 +41,7 @@ typedef struct bridges {
     tf_time timer_at;
     tf_mqtt_routes *routes;
     tf_mqtt_routes *prepared_routes;
+    tf_mqtt_names *names;   /* from the first section on */
     tf_mqtt_leases *leases; /* only on a shared store */
     tf_list current;        /* this and the next two: entry */
     tf_list prepared;
@@ -55,10 +57,10 @@ static entry *next_entry(const tf_list *list, const entry *after)
     return at == &list->head ? NULL : TF_CONTAINER(at, entry, in_list);
 }
 
-static entry *find_entry(const tf_list *list, const char *name)
+static entry *find_entry(const tf_list *list, const char *stored_name)
 {
     entry *e = NULL;
-    while ((e = next_entry(list, e)) != NULL && strcmp(e->settings->name, name) != 0) {
+    while ((e = next_entry(list, e)) != NULL && strcmp(e->settings->stored_name, stored_name) != 0) {
     }
     return e;
 }
@@ -85,6 +87,24 @@ static void clear_entries(tf_list *list)
     }
 }
 
+static bool is_bound(const entry *e)
+{
+    return e->settings->stored_name[0] != '\0';
+}
+
+/* Gives the sections of one configuration their stored names, as soon as those have been read. */
+static void bind_entries(const bridges *b, const tf_list *list)
+{
+    tf_mqtt_bridge_settings *sections[TF_CONFIG_BRIDGES_MAX];
+    size_t count = 0;
+    for (const entry *e = NULL; (e = next_entry(list, e)) != NULL && !is_bound(e);) {
+        sections[count++] = e->settings;
+    }
+    if (count > 0) {
+        tf_mqtt_names_bind(b->names, sections, count);
+    }
+}
+
 /* -- running ------------------------------------------------------------------------------------------------------- */
 
 /* NULL, or why this relay must not run the bridge now. */
@@ -97,8 +117,11 @@ static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *de
         *deadline = tf_time_min(*deadline, now + START_AGAIN_AFTER);
         return TF_KEY_ELSEWHERE_TEXT;
     }
+    if (!is_bound(e)) {
+        return "its saved state is being read";
+    }
     if (b->leases != NULL) {
-        tf_mqtt_lease_state lease = tf_mqtt_leases_keep(b->leases, e->settings->name, now, deadline);
+        tf_mqtt_lease_state lease = tf_mqtt_leases_keep(b->leases, e->settings->stored_name, now, deadline);
         if (lease != TF_MQTT_LEASE_HELD) {
             return lease == TF_MQTT_LEASE_ELSEWHERE ? standing_by
                                                     : "the store has not granted this relay the bridge's lease";
@@ -109,7 +132,8 @@ static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *de
         return "the names of enrolled peers are being read";
     }
     for (const entry *old = NULL; e->bridge == NULL && (old = next_entry(&b->leaving, old)) != NULL;) {
-        if (old->settings->session == e->settings->session || strcmp(old->settings->name, e->settings->name) == 0) {
+        if (old->settings->session == e->settings->session ||
+            strcmp(old->settings->stored_name, e->settings->stored_name) == 0) {
             return "it is restarting after a reload";
         }
     }
@@ -142,6 +166,8 @@ static bool run(tf_local_task *task)
     tf_time now = tf_edge_now();
     tf_time deadline = TF_NEVER;
     bool has_worked = false;
+    bind_entries(b, &b->current);
+    tf_mqtt_names_save(b->names, now, &deadline);
     for (entry *e = next_entry(&b->leaving, NULL), *next = NULL; e != NULL; e = next) {
         next = next_entry(&b->leaving, e);
         has_worked = tf_mqtt_bridge_run(e->bridge, now, &deadline) || has_worked;
@@ -200,7 +226,7 @@ static bool may_push(const void *bridge, tf_slice channel)
     const entry *e = bridge;
     const tf_mqtt_routes *routes = e->all->routes;
     size_t route = 0;
-    if (e->bridge != NULL || !tf_mqtt_routes_are_ready(routes) ||
+    if (e->bridge != NULL || !is_bound(e) || !tf_mqtt_routes_are_ready(routes) ||
         tf_slice_eq(channel, tf_slice_str(e->settings->refused_channel))) {
         return !has_left(bridge, channel);
     }
@@ -267,8 +293,7 @@ static void check(const tf_config *config, tf_findings *findings)
         const tf_config_bridge *at = &config->bridges[i];
         char why[TF_WHY_MAX];
         tf_mqtt_bridge_settings *settings = NULL;
-        if (tf_config_bridge_has_broker(at) &&
-            tf_mqtt_bridge_settings_new(&settings, config, at, &(tf_node_id){0}, why) != TF_OK) {
+        if (tf_config_bridge_has_broker(at) && tf_mqtt_bridge_settings_new(&settings, config, at, why) != TF_OK) {
             tf_findings_error(findings, "[bridge]", why);
         }
         tf_mqtt_bridge_settings_free(settings);
@@ -296,24 +321,27 @@ static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX]
         }
         e->all = b;
         tf_list_append(&b->prepared, &e->in_list);
-        tf_err err = tf_mqtt_bridge_settings_new(&e->settings, config, &config->bridges[i], &b->context.owner, why);
+        tf_err err = tf_mqtt_bridge_settings_new(&e->settings, config, &config->bridges[i], why);
         if (err != TF_OK) {
             return err;
         }
     }
-    bool needs_leases = b->context.view.store->table->sharing != NULL && !tf_list_is_empty(&b->prepared);
-    if ((needs_leases && b->leases == NULL && (b->leases = tf_mqtt_leases_new(b->host->node)) == NULL) ||
+    const bool needs_names = !tf_list_is_empty(&b->prepared);
+    const bool needs_leases = needs_names && b->context.view.store->table->sharing != NULL;
+    if ((needs_names && b->names == NULL && (b->names = tf_mqtt_names_new(&b->context)) == NULL) ||
+        (needs_leases && b->leases == NULL && (b->leases = tf_mqtt_leases_new(b->host->node)) == NULL) ||
         tf_mqtt_routes_of(&b->prepared_routes, b->host, config) != TF_OK) {
         return tf_why_failed(TF_ERR_NOMEM, "bridge", why);
     }
     return TF_OK;
 }
 
-/* A bridge that has not changed stays connected. One that gives up its session removes its filters from it. */
+/* A bridge stays connected if at most its name has changed. One that gives up its session removes its filters from it. */
 static void keep_or_retire(bridges *b, entry *old)
 {
-    entry *successor = find_entry(&b->prepared, old->settings->name);
+    entry *successor = find_entry(&b->prepared, old->settings->stored_name);
     if (successor != NULL && successor->settings->fingerprint == old->settings->fingerprint) {
+        memcpy(old->settings->name, successor->settings->name, sizeof(old->settings->name));
         tf_list_remove(&old->in_list);
         tf_list_insert(&successor->in_list, &old->in_list);
         free_entry(successor);
@@ -340,14 +368,16 @@ static void set_routes(const tf_list *list, const tf_mqtt_routes *routes)
 
 static void adopt(bridges *b)
 {
+    bind_entries(b, &b->prepared);
     for (entry *e = next_entry(&b->current, NULL), *next = NULL; e != NULL; e = next) {
         next = next_entry(&b->current, e);
         keep_or_retire(b, e);
     }
     size_t count = 0;
     for (entry *e; (e = next_entry(&b->prepared, NULL)) != NULL;) {
+        const tf_mqtt_bridge_settings *s = e->settings;
         b->views[count++] =
-            (tf_bridge_view){e->settings->name, e->settings->uri, e, get_status, next_channel, has_left, may_push};
+            (tf_bridge_view){s->name, s->stored_name, s->uri, e, get_status, next_channel, has_left, may_push};
         move_entry(e, &b->current);
     }
     b->view_count = count;
@@ -378,6 +408,7 @@ static void free_front(void *front)
     clear_entries(&b->leaving);
     discard_prepared(b);
     tf_mqtt_routes_free(b->routes);
+    tf_mqtt_names_free(b->names);
     tf_mqtt_leases_free(b->leases);
     tf_timer_stop(&b->timer);
     tf_list_remove(&b->task.in_node);
@@ -448,10 +479,10 @@ bool tf_mqtt_bridges_view(const tf_front_host *host, size_t at, tf_bridge_view *
 void tf_mqtt_bridges_add_status(const tf_front_host *host, size_t at, json_t *status)
 {
     const bridges *b = tf_fronts_find(host, &tf_mqtt_bridges_front);
-    json_t *members = json_object();
+    const entry *e = b->views[at].bridge;
+    json_t *members = json_pack("{ss}", "refused_channel", e->settings->refused_channel);
     for (size_t i = 0; i < COUNTERS; i++) {
-        (void)json_object_set_new(members, counters[i].member,
-                                  json_integer((json_int_t)value_of(b->views[at].bridge, &counters[i])));
+        (void)json_object_set_new(members, counters[i].member, json_integer((json_int_t)value_of(e, &counters[i])));
     }
     (void)json_object_set_new(status, "broker", members);
 }

@@ -10,7 +10,7 @@ extern const tf_front_kind tf_mqtt_bridges_front;
 
 /* The bridge with this index, valid until a reload. False: there are no more. */
 bool tf_mqtt_bridges_view(const tf_front_host *host, size_t at, tf_bridge_view *out);
-/* Adds the member "broker", with the counters that only such a bridge has, to the status of the bridge with this index. */
+/* Adds the member "broker", with the fields that only such a bridge has, to the status of the bridge with this index. */
 void tf_mqtt_bridges_add_status(const tf_front_host *host, size_t at, json_t *status);
 
 #endif

@@ -1,5 +1,5 @@
-/* A request is a relay's node id followed by the key of a row: a zero byte and the bridge's name. The row's value is
- * the holder's node id and the end of its lease in milliseconds since 1970 (8 bytes).
+/* A request is a relay's node id followed by the key of a row: a zero byte and the bridge's stored name. The row's
+ * value is the holder's node id and the end of its lease in milliseconds since 1970 (8 bytes).
  *
  * These rules go by the store's clock. So that a step of that clock neither ends nor
  * extends a lease, a relay asks for another's only after it has seen no renewal for the term, and renews in the

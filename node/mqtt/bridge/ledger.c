@@ -274,6 +274,15 @@ void tf_mqtt_ledger_free(tf_mqtt_ledger *ledger)
     }
 }
 
+uint64_t tf_mqtt_ledger_read_session(const char *data, const char *stored_name)
+{
+    const tf_data_path path = tf_data_path_with(data, TF_MQTT_BRIDGE_FILES, stored_name);
+    uint8_t start[sizeof(uint64_t)];
+    tf_reader r;
+    tf_rd_init(&r, tf_data_read(path.text, start, sizeof(start)));
+    return tf_rd_u64(&r);
+}
+
 tf_mqtt_remote_filter *tf_mqtt_ledger_filters(const tf_mqtt_ledger *ledger, size_t *count)
 {
     *count = ledger->count;

@@ -13,6 +13,8 @@ typedef struct tf_mqtt_ledger tf_mqtt_ledger;
 tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context);
 /* NULL is fine. */
 void tf_mqtt_ledger_free(tf_mqtt_ledger *ledger);
+/* The session that the file of this stored name describes. 0: there is no such file. */
+uint64_t tf_mqtt_ledger_read_session(const char *data, const char *stored_name);
 /* For the protocol, which changes their states. */
 tf_mqtt_remote_filter *tf_mqtt_ledger_filters(const tf_mqtt_ledger *ledger, size_t *count);
 

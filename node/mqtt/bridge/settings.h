@@ -1,4 +1,4 @@
-/* One [bridge] section with a broker, with its files read and its defaults filled in. Immutable. */
+/* One [bridge] section with a broker, with its files read and its defaults filled in. */
 #ifndef TF_NODE_MQTT_BRIDGE_SETTINGS_H
 #define TF_NODE_MQTT_BRIDGE_SETTINGS_H
 
@@ -14,7 +14,7 @@ typedef struct tf_mqtt_bridge_rule {
 
 typedef struct tf_mqtt_bridge_settings {
     char name[TF_PEER_NAME_MAX + 1];
-    char stored_name[TF_PEER_NAME_MAX + 1]; /* names what the bridge keeps in the store and at the broker */
+    char stored_name[TF_PEER_NAME_MAX + 1]; /* see names.h; "" until the settings are bound */
     char uri[TF_ENDPOINT_TEXT_MAX + 8];
     tf_endpoint endpoint;
     struct ssl_ctx_st *tls; /* NULL: none */
@@ -27,7 +27,8 @@ typedef struct tf_mqtt_bridge_settings {
     bool stalls;
     char refused_channel[TF_CHANNEL_NAME_MAX + 1];
     uint64_t session;     /* identifies the session at the broker */
-    uint64_t fingerprint; /* of everything, including the contents of the files */
+    uint64_t rules_hash;  /* of the rules, the user and a written client id; it is stored */
+    uint64_t fingerprint; /* of everything but the names, including the contents of the files */
     char client_id[TF_MQTT_BRIDGE_FILTER_MAX];
     char user[TF_MQTT_BRIDGE_TEXT_MAX];
     char password[TF_MQTT_BRIDGE_TEXT_MAX];
@@ -35,10 +36,15 @@ typedef struct tf_mqtt_bridge_settings {
     tf_mqtt_bridge_rule rules[TF_BRIDGE_DIRECTIONS][TF_BRIDGE_RULES_MAX];
 } tf_mqtt_bridge_settings;
 
-/* The default client id is derived from `owner`. TF_ERR_USAGE, TF_ERR_NOMEM. */
+/* TF_ERR_USAGE, TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_bridge_settings_new(tf_mqtt_bridge_settings **out, const tf_config *config,
-                                                 const tf_config_bridge *section, const tf_node_id *owner,
-                                                 char why[TF_WHY_MAX]);
+                                                 const tf_config_bridge *section, char why[TF_WHY_MAX]);
+/* Sets the stored name, and with it the channel of refused messages, the default client id and the session. Call it
+ * once, before a bridge uses the settings. */
+void tf_mqtt_bridge_settings_bind(tf_mqtt_bridge_settings *settings, const char *stored_name, const tf_node_id *owner);
+/* The session that unbound settings would have under this stored name. */
+uint64_t tf_mqtt_bridge_session_as(const tf_mqtt_bridge_settings *settings, const char *stored_name,
+                                   const tf_node_id *owner);
 /* NULL is fine. */
 void tf_mqtt_bridge_settings_free(tf_mqtt_bridge_settings *settings);
 
