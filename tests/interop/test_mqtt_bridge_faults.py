@@ -269,20 +269,30 @@ def test_window_of_one_in_version_3_loses_nothing_at_mixed_qos(world):
     relay.counts("push", sent=len(bodies), lost=0, backlog=0)
 
 
-def test_broker_that_mishandles_an_unknown_pubrel_still_gets_messages(world):
-    for closes, qos in (False, 2), (True, 1):
-        broker = Limited(server_keepalive=1)
+def resume_without_answers_to_unknown_pubrels(world, closes):
+    broker = Limited(server_keepalive=1)
 
-        def take(connection, got, broker=broker, closes=closes):
-            if got.type == wire.PUBREL and got.id not in broker.unreleased:
-                return not closes
-            return Limited.take(broker, connection, got)
-        broker.take, broker.has_session = take, True
-        relay = bridged.Relay(world, section(broker, "push = up"), data=f"relay{qos}")
-        relay.put("up", "1", qos=2)
-        relay.counts("push", sent=1, backlog=0)
-        assert [got.qos for got in broker.taken] == [qos]
-        relay.counts("broker", qos_lowered=2 - qos)
+    def take(connection, got):
+        if got.type == wire.PUBREL and got.id not in broker.unreleased:
+            return not closes
+        return Limited.take(broker, connection, got)
+    broker.take, broker.has_session = take, True
+    relay = bridged.Relay(world, section(broker, "push = up"))
+    relay.put("up", "1", qos=2)
+    return broker, relay
+
+
+def test_broker_that_ignores_an_unknown_pubrel_gets_qos_2(world):
+    broker, _ = resume_without_answers_to_unknown_pubrels(world, closes=False)
+    broker.wait_for("1")
+    assert [got.qos for got in broker.taken] == [2]
+
+
+def test_broker_that_closes_at_an_unknown_pubrel_stalls_the_bridge_until_max_qos_is_set(world):
+    broker, relay = resume_without_answers_to_unknown_pubrels(world, closes=True)
+    relay.bridge("needs max_qos = 1", state="stalled")
+    relay.reload(section(broker, "push = up\nmax_qos = 1"))
+    broker.wait_for("1")
 
 
 def test_limits_of_the_broker_are_followed(world):

@@ -55,7 +55,6 @@ struct tf_mqtt_protocol {
     connection c;
     bool has_connected;      /* at any time, so the broker has this version */
     unsigned connect_closes; /* before that */
-    unsigned sweep_closes;
     unsigned subscribe_closes;
     unsigned fallbacks; /* connections in a row that were accepted only without the bridge flag */
     bool is_swept;      /* the session has no QoS 2 ids of an earlier process */
@@ -122,10 +121,10 @@ static void end(tf_mqtt_protocol *p, tf_time now, tf_mqtt_ending ending, bool bl
     if (p->phase == TF_MQTT_PHASE_OFFLINE) {
         return;
     }
-    if (p->c.is_sweeping) {
-        p->sweep_closes++;
-    } else if (blames && p->phase == TF_MQTT_PHASE_SUBSCRIBING && ++p->subscribe_closes >= CLOSES_ARE_A_REFUSAL) {
-        ending.text = "the connection ends each time the bridge subscribes";
+    if (blames && p->phase == TF_MQTT_PHASE_SUBSCRIBING && ++p->subscribe_closes >= CLOSES_ARE_A_REFUSAL) {
+        ending.text = p->c.is_sweeping ? "the connection ends each time the bridge releases its QoS 2 packet ids; a "
+                                         "broker that refuses an unknown PUBREL needs max_qos = 1"
+                                       : "the connection ends each time the bridge subscribes";
         ending.is_refusal = true;
     }
     if (p->phase == TF_MQTT_PHASE_CONNECTING && p->c.has_bridge_flag) {
@@ -339,23 +338,6 @@ static tf_mqtt_terms terms_of(const tf_mqtt_protocol *p, tf_time now, const tf_m
                            .round_trip = now - p->c.opened_at};
 }
 
-/* A new message under an id that an earlier process left unreleased would be taken for a duplicate, so the first
- * connection *sweeps* the session: it releases every QoS 2 id. Some brokers close at an id that they do not hold. They
- * get QoS 1, which needs no sweep, until the next connection tries again. */
-static void plan_sweep(tf_mqtt_protocol *p, tf_mqtt_terms *terms)
-{
-    p->is_swept = p->is_swept || !terms->has_session;
-    if (p->is_swept || terms->max_qos < 2) {
-        return;
-    }
-    if (p->sweep_closes < CLOSES_ARE_A_REFUSAL) {
-        p->c.is_sweeping = true;
-    } else {
-        p->sweep_closes--;
-        terms->max_qos = 1;
-    }
-}
-
 static void finish_sweep(tf_mqtt_protocol *p)
 {
     p->c.is_sweeping = false;
@@ -379,7 +361,6 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
     }
     p->has_connected = true;
     tf_mqtt_terms terms = terms_of(p, now, connack);
-    plan_sweep(p, &terms);
     tf_mqtt_outflow_connect(p->config.outflow, &terms);
     uint32_t keepalive = at_most(connack->properties, TF_MQTT_PROP_SERVER_KEEPALIVE, p->config.keepalive_s);
     p->c.ping_every = (keepalive != 0 ? keepalive : p->config.keepalive_s) * TF_SECOND * 3 / 4;
@@ -394,7 +375,10 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
     p->phase = TF_MQTT_PHASE_SUBSCRIBING;
     if (!terms.has_session) {
         tf_mqtt_intake_forget_ids(&p->intake);
+        p->is_swept = true;
     }
+    /* A new message under an id that an earlier process left unreleased would be taken for a duplicate. */
+    p->c.is_sweeping = !p->is_swept && terms.max_qos == 2;
     for (uint16_t id = 1; p->c.is_sweeping && id <= TF_MQTT_OUTFLOW_QOS2_IDS; id++) {
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = id});
     }
