@@ -250,10 +250,6 @@ void tf_config_check_broker(config_parser *p, size_t at)
         tf_config_complain(p, tf_config_line_of(CONFIG_BRIDGE, "password_file", lines),
                            "password_file needs username with version 3.1.1");
     }
-    if (broker->push.count > 0) {
-        (void)snprintf(broker->refused_channel, sizeof(broker->refused_channel), TF_MQTT_REFUSED_STEM "%s",
-                       bridge->name);
-    }
     check_tls(p, broker, lines);
     check_keys_of_push(p, broker, lines);
     check_stars(p, &broker->push);

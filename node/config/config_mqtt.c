@@ -189,9 +189,8 @@ static bool reaches(const tf_config_mqtt *mqtt, const char *filter, size_t at)
            tf_mqtt_filters_overlap(tf_slice_str(mqtt->topics[at].filter), tf_slice_str(filter));
 }
 
-static bool avoids_metered(void *ctx, const tf_config *config, const char *channel)
+static bool avoids_metered(const tf_config *config, const char *channel)
 {
-    (void)ctx;
     for (size_t i = 0; i < config->channel_count; i++) {
         const tf_config_channel *section = &config->channels[i];
         if (section->has_metered &&
@@ -202,26 +201,20 @@ static bool avoids_metered(void *ctx, const tf_config *config, const char *chann
     return false;
 }
 
-const char *tf_config_mqtt_find_source(const tf_config *config, const char *filter, tf_config_source_test *test,
-                                       void *ctx)
+const char *tf_config_find_unmetered(const tf_config *config, const char *filter)
 {
     const tf_config_mqtt *mqtt = &config->mqtt;
     for (size_t at = 0; at < mqtt->topic_count; at++) {
         const tf_config_topic *topic = &mqtt->topics[at];
         bool is_read = topic->kind != TF_TOPIC_PEER && reaches(mqtt, filter, at);
         for (size_t i = 0; is_read && i < topic->channels.count; i++) {
-            if (test(ctx, config, topic->channels.items[i])) {
+            if (avoids_metered(config, topic->channels.items[i])) {
                 return topic->channels.items[i];
             }
         }
     }
-    bool is_default = reaches(mqtt, filter, mqtt->topic_count) && test(ctx, config, TF_MQTT_DEFAULT_CHANNEL);
+    bool is_default = reaches(mqtt, filter, mqtt->topic_count) && avoids_metered(config, TF_MQTT_DEFAULT_CHANNEL);
     return is_default ? TF_MQTT_DEFAULT_CHANNEL : NULL;
-}
-
-const char *tf_config_find_unmetered(const tf_config *config, const char *filter)
-{
-    return tf_config_mqtt_find_source(config, filter, avoids_metered, NULL);
 }
 
 const char *tf_config_mqtt_target(const tf_config *config, size_t at)

@@ -11,9 +11,8 @@ typedef enum tf_mqtt_refused { TF_MQTT_REFUSED_CLOSE, TF_MQTT_REFUSED_DROP } tf_
 
 #define TF_CONFIG_MQTT_NAMED_MAX 16u /* each keeps its own copy of its files in memory */
 
-/* A bridge keeps the messages that its broker refuses in a channel of this stem, until the request is published there. */
+/* A bridge keeps the messages that its broker refuses in a channel of this stem. The request there retries them. */
 #define TF_MQTT_REFUSED_STEM "mqtt-refused/"
-#define TF_MQTT_REFUSED_LEAST_BYTES ((uint64_t)8 << 20) /* several large messages; a quarter of the smallest card */
 #define TF_MQTT_RESEND_REQUEST "resend"
 
 /* The keys that [mqtt "NAME"] can have. */
@@ -89,8 +88,7 @@ typedef struct tf_config_broker {
     uint32_t rate;    /* messages a second; 0: no limit */
     tf_time keepalive;
     bool retain;
-    bool stalls;                                   /* refused = stall */
-    char refused_channel[TF_CHANNEL_NAME_MAX + 1]; /* "": it has no push */
+    bool stalls; /* refused = stall */
     tf_config_broker_rules push;
     tf_config_broker_rules pull;
 } tf_config_broker;
@@ -120,11 +118,5 @@ void tf_config_mqtt_warn_if_open(const struct tf_config *config, const struct tf
 /* The channel, possibly with {peer}, to which the listener or a broker's pull publishes the topics of section `at`, or
  * with topic_count all other topics. NULL: there is none. */
 const char *tf_config_mqtt_target(const struct tf_config *config, size_t at);
-
-typedef bool tf_config_source_test(void *ctx, const struct tf_config *config, const char *channel);
-
-/* Tests the channels that a push of this filter reads, and returns the first that passes. NULL: none does. */
-const char *tf_config_mqtt_find_source(const struct tf_config *config, const char *filter, tf_config_source_test *test,
-                                       void *ctx);
 
 #endif

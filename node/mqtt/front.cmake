@@ -36,6 +36,7 @@ tf_library(tf_mqtt
         mqtt/bridge/lease.c
         mqtt/bridge/ledger.c
         mqtt/bridge/names.c
+        mqtt/bridge/origin.c
         mqtt/bridge/outflow.c
         mqtt/bridge/outflow_refusal.c
         mqtt/bridge/pace.c
@@ -47,8 +48,8 @@ tf_library(tf_mqtt
         mqtt/bridge/resend.c
         mqtt/bridge/settings.c
         mqtt/bridge/socket.c
-        mqtt/bridge/suspects.c
         mqtt/bridge/values.c
+        mqtt/bridge/waiting.c
         mqtt/claim.c
         mqtt/client.c
         mqtt/client_connect.c

@@ -158,21 +158,6 @@ static uint64_t bytes_wanted(const tf_room_facts *facts, const channels *all, ui
     return most(lacking > 0 ? least(lacking, headroom) + headroom / 2 : 0, for_refusal);
 }
 
-/* Returns what it has taken. */
-static uint64_t take_excess(const channels *all, uint64_t wanted)
-{
-    uint64_t sum = 0;
-    for (size_t i = 0; i < all->count; i++) {
-        tf_room_share *share = &all->list[i];
-        const uint64_t cut = least(above(share->excess, share->unclaimed), wanted - sum);
-        if (cut > 0) {
-            share->taken = share->unclaimed + cut;
-            sum += cut;
-        }
-    }
-    return sum;
-}
-
 /* -- what is large ------------------------------------------------------------------------------------------------- */
 
 static uint64_t held_by_those_up_to(const channels *all, uint64_t level)
@@ -239,10 +224,6 @@ tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares
     const uint64_t amount = is_worth_it ? least(wanted, allowed) : 0;
     take(&all, offered, amount);
     plan.left = deletable - amount;
-    /* The last resort comes after QoS 0 has given way, at the headroom, and before sends are refused, at half of it. */
-    if (plan.room < plan.headroom / 4 * 3) {
-        plan.room += take_excess(&all, plan.headroom + plan.headroom / 4 - plan.room);
-    }
     if (facts->overrun > facts->size / OVERRUN_SHARE) {
         plan.room = 0;
     }

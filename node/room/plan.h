@@ -13,8 +13,7 @@ typedef struct tf_room_share {
     uint64_t keys;      /* for deduplication, as far as they are known */
     uint64_t growth;    /* until it reaches the limit of its retention; UINT64_MAX: it has none */
     uint64_t unclaimed; /* the part of `size` that may be deleted */
-    uint64_t excess;    /* the part that may be deleted as a last resort, although it is claimed */
-    uint64_t taken;     /* out: to be deleted. Only a last resort exceeds `unclaimed`. */
+    uint64_t taken;     /* out: the part of `unclaimed` that is to be deleted */
     bool is_sent;       /* when_full = delete_sent applies */
     bool is_bounded;    /* out: it reaches that limit before the store is full, so it need not refuse */
 } tf_room_share;

@@ -236,7 +236,7 @@ static void run_bridge(world *w, size_t input)
     for (const tf_mqtt_outgoing *aside; (aside = tf_mqtt_outflow_next_aside(w->outflow, NULL)) != NULL;) {
         TF_ASSERT(w->sets_aside);
         w->pushed[aside->seq - 1].is_aside = true;
-        tf_mqtt_outflow_finish_aside(w->outflow);
+        tf_mqtt_outflow_finish_aside(w->outflow, aside->seq);
     }
     size_t in_flight = 0;
     for (const tf_mqtt_queue *q = w->queues; q < w->queues + QUEUES; q++) {
@@ -253,9 +253,10 @@ static void push(world *w, uint8_t choice)
     message *m = &w->pushed[w->pushed_count];
     *m = (message){.qos = choice % 3, .queue = choice / 3 % QUEUES};
     payload[0] = (uint8_t)w->pushed_count;
+    const char topic[] = {(char)('a' + m->queue), (char)('a' + choice / 9 % 4)};
     tf_mqtt_outgoing outgoing = {.seq = ++w->pushed_count,
                                  .qos = m->qos,
-                                 .topic = tf_slice_str("up"),
+                                 .topic = tf_slice_of(topic, sizeof(topic)),
                                  .payload = tf_slice_of(payload, 1 + (size_t)choice * 8)};
     TF_ASSERT(tf_mqtt_queue_put(w->outflow, &w->queues[m->queue], &outgoing) == TF_OK);
 }
@@ -306,12 +307,11 @@ static void heal(world *w, unsigned rounds)
 static void check_outcome(const world *w)
 {
     const message *poison = w->poison < w->pushed_count ? &w->pushed[w->poison] : NULL;
-    size_t stalled = poison != NULL && poison->qos > 0 && !poison->is_aside ? poison->queue : QUEUES;
+    size_t stalled = poison != NULL && poison->qos > 0 && !w->sets_aside ? poison->queue : QUEUES;
     for (size_t i = 0; i < w->pushed_count; i++) {
         const message *m = &w->pushed[i];
         TF_ASSERT(m->qos == 1 || m->arrivals <= 1);
-        TF_ASSERT(m->qos == 0 || m->arrivals >= 1 || m->is_aside ||
-                  (m->queue == stalled && (w->sets_aside ? i == w->poison : i >= w->poison)));
+        TF_ASSERT(m->qos == 0 || m->arrivals >= 1 || m->is_aside || (m->queue == stalled && i >= w->poison));
     }
     for (size_t i = 0; i < w->pulled_count; i++) {
         TF_ASSERT(w->pulled[i].is_done && (w->pulled[i].qos == 1 || w->pulled[i].arrivals == 1));
@@ -336,7 +336,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     w->version = settings % 2 == 0 ? TF_MQTT_V311 : TF_MQTT_V5;
     w->sets_aside = (settings & 2) != 0;
     w->poison = tf_fuzz_u8(&input);
-    w->outflow = tf_mqtt_outflow_new(&heap.mem);
+    w->outflow = tf_mqtt_outflow_new(&heap.mem, 0);
     tf_mqtt_outflow_configure(w->outflow, &(tf_mqtt_outflow_config){.sets_aside = w->sets_aside});
     tf_mqtt_remote_filter filter = {.len = 1, .text = "#"};
     w->protocol = tf_mqtt_protocol_new(&(tf_mqtt_protocol_config){.mem = &heap.mem,

@@ -1,6 +1,7 @@
 """Bridges to brokers that limit the rate, refuse some messages, or withhold features."""
 # takes long
 # sanitizers only in: all
+import itertools
 import re
 import ssl
 import subprocess
@@ -69,13 +70,13 @@ def test_close_that_follows_a_refusal_is_not_blamed_on_other_messages(world):
     assert "ok/a" not in relay.relay.err.text()
 
 
-def test_refused_message_moves_aside_and_is_sent_again_on_request(world):
+def test_refused_message_moves_aside_and_is_sent_again_under_a_corrected_rule(world):
     world.write("acl", "topic ok/#\n")
     broker = clients.Mosquitto(world, "allow_anonymous true\nacl_file acl")
     cloud = broker.raw("cloud").subscribe("#", qos=1)
     relay = bridged.Relay(world, section(broker, 'push = "#"'))
     relay.put("debug/x", "refused", properties={"content_type": "text/plain"})
-    relay.bridge('topic "debug/x"', state="stalled")
+    relay.bridge('topic "debug/x": the broker refuses it: not authorized', state="stalled")
     relay.put("ok/a", *numbers(20), qos=0)
     for body in numbers(20):
         cloud.receive("ok/a", body)
@@ -89,7 +90,6 @@ def test_refused_message_moves_aside_and_is_sent_again_on_request(world):
 
     relay.put("ok/a", "forged", channel=REFUSED)
     relay.reload(section(broker, 'push = "#" ok/'))
-    resend(relay)
     assert cloud.receive("ok/debug/x", "refused").properties == {"content_type": "text/plain"}
     relay.counts("broker", refused_waiting=0)
     resend(relay)
@@ -100,8 +100,7 @@ def test_refused_message_moves_aside_and_is_sent_again_on_request(world):
 
 
 def test_mistyped_request_to_resend_is_reported(world):
-    broker = Limited(lambda _publish: None)
-    relay = bridged.Relay(world, section(broker, "push = a"))
+    relay = bridged.Relay(world, section(Limited(), "push = a"))
     _, error = world.pub(relay.relay.uri, "mqtt-refused/clod", "resend").ends(lib.REFUSED)
     assert "no bridge of that name" in error
     world.pub(relay.relay.uri, REFUSED, "resned").succeeds()
@@ -109,14 +108,41 @@ def test_mistyped_request_to_resend_is_reported(world):
     relay.stop()
 
 
-def test_broker_that_refuses_everything_leaves_the_backlog_in_place(world):
+def test_broker_that_refuses_everything_gets_one_message_of_each_topic_at_a_retry(world):
+    def fill(relay):
+        for topic in "ab":
+            relay.put(topic, *numbers(3000))
+
     broker = Limited(lambda _publish: 0x87)
-    relay = stored_before(world, section(broker, "push = a"), lambda relay: relay.put("a", *numbers(30)))
-    lib.until(lambda: [got.payload for got in list(broker.attempts)].count(b"0") > 3)
+    relay = stored_before(world, section(broker, 'push = "#"'), fill)
+    relay.counts("broker", refused_waiting=6000)
+    relay.bridge("not authorized", state="stalled")
+    before = len(broker.attempts)
+    lib.until(lambda: len(broker.attempts) >= before + 4)
+    assert {got.payload for got in broker.attempts[before:]} == {b"0"}
     broker.judge = lambda _publish: None
-    relay.counts("push", sent=30, backlog=0)
-    relay.counts("broker", refused=0)
-    assert list(dict.fromkeys(reversed(broker.bodies())))[::-1] == numbers(30)
+    relay.counts("push", sent=6000, backlog=0, lost=0)
+    relay.bridge(state="running")
+    assert broker.bodies("a") == broker.bodies("b") == numbers(3000)
+    lib.until(lambda: relay.stored(REFUSED) == [])
+
+
+def test_busy_topic_returns_to_its_own_channel(world):
+    broker = Limited(lambda publish: 0x87 if publish.topic == "a" else None)
+    relay = bridged.Relay(world, clients.ANONYMOUS + section(broker, 'push = "#"'), listeners=("mqtt",))
+    device, bodies = relay.raw("device"), []
+
+    def publish_more():
+        for _message in range(50):
+            bodies.append(str(len(bodies)))
+            device.publish("a", bodies[-1])
+        return relay.bridge()["broker"]["refused"]
+
+    lib.until(publish_more, lambda refused: refused > 100)
+    broker.judge = lambda _publish: None
+    lib.until(publish_more, lambda refused: len(broker.bodies()) > refused)
+    broker.wait_for(bodies[-1])
+    assert broker.bodies() == bodies
 
 
 def test_long_run_of_refused_messages_is_passed_and_their_channel_is_bounded(world):
@@ -145,20 +171,18 @@ def test_refused_messages_beyond_8_mib_are_sent_again_in_order(world):
 def refused_messages_arrive_by_themselves_in_order_and_once(world, start):
     """They exceed 8 MiB, their first retry fails, and an older topic stays denied until after a restart."""
     cloud = Cloud(world)
-    relay = start(broker=cloud, rules="max_qos = 2")
+    relay = start(broker=cloud)
     relay.refuse("denied", "old", qos=2)
     relay.refuse("photo", *[number.ljust(500000) for number in numbers(20)])
     relay.refuse("count", *numbers(70), qos=2)
     relay.await_retry()
     cloud.allow("photo", "count")
-    relay.await_retry()
-    relay.counts("broker", refused_waiting=1)
-    assert list(dict.fromkeys(cloud.bodies_until("photo", "19"))) == numbers(20)
+    relay.await_waiting(1)
+    assert cloud.bodies_until("photo", "19") == numbers(20)
     relay.restart()
     relay.counts("broker", refused_waiting=1)
     cloud.allow("photo", "count", "denied")
-    relay.await_retry()
-    relay.counts("broker", refused_waiting=0)
+    relay.await_waiting(0)
     relay.put("ok", "last")
     cloud.bodies_until("ok", "last")
     assert cloud.bodies_until("denied", "old") == ["old"]
@@ -175,9 +199,8 @@ def messages_set_aside_on_a_bad_link_arrive_when_it_recovers(world, start):
     relay = start(broker=link, version=4)
     relay.refuse("photo", *[number.ljust(300000) for number in numbers(5)])
     link.limit = float("inf")
-    relay.await_retry()
+    relay.await_waiting(0)
     assert cloud.bodies_until("photo", "4") == numbers(5)
-    relay.counts("broker", refused_waiting=0)
     relay.counts("push", lost=0, backlog=0)
 
 
@@ -185,10 +208,11 @@ def messages_set_aside_on_a_bad_link_arrive_when_it_recovers(world, start):
 def small_message_that_ends_the_connection_stops_and_repeats_no_other(world, start):
     """The broker has taken a larger one. In version 3.1.1 it can only close, also at each retry."""
     cloud = Cloud(world, "retain_available false")
+    cloud.allow("state")
     relay = start(broker=cloud, version=4)
     relay.put("ok", "large".ljust(300000))
     cloud.bodies_until("ok", "large")
-    relay.refuse("ok", "denied", retain=True)
+    relay.refuse("state", "denied", retain=True)
     relay.counts("broker", refused_waiting=1)
     online = len(relay.relay.events("bridge_online"))
     relay.await_retry()
@@ -200,59 +224,84 @@ def small_message_that_ends_the_connection_stops_and_repeats_no_other(world, sta
 
 @on_all_stores
 def retry_does_not_renew_the_age_of_a_message(world, start):
-    """The retries are due after 30 s, 90 s and 210 s."""
     relay = start(f'[channel "{REFUSED}"]\nmax_age = 100s\n', broker=Cloud(world))
     relay.refuse("denied", "old")
     relay.pass_time_until(lambda: relay.relay.events("bridge_lost") or relay.clock.passed_s >= 120)
     relay.counts("push", lost=1)
     relay.counts("broker", refused_waiting=0)
-    assert 1 <= relay.retries() <= 2 and len(relay.relay.events("bridge_refused")) == 1
+    assert relay.retries() > 0 and len(relay.relay.events("bridge_refused")) == 1
 
 
 @on_all_stores
-def retry_leaves_the_newest_retained_values_after_their_source_is_trimmed(world, start):
+def message_that_was_too_large_leaves_the_newest_retained_value(world, start):
     """The relay has no listener, and so no retained set."""
-    cloud = Cloud(world)
-    relay = start(broker=cloud)
+    limit = [100]
+    relay = start(broker=Limited(lambda publish: 0x95 if len(publish.payload) > limit[0] else None))
+    large = "old".ljust(200)
     for topic in "replaced", "cleared", "kept":
-        relay.refuse(topic, "old", retain=True)
-    cloud.allow("replaced", "cleared")
+        relay.refuse(topic, large, retain=True)
     relay.put("replaced", "new", retain=True)
     world.pub(relay.relay.uri, "mqtt", "--meta", '{"topic":"cleared","retain":true}', "").succeeds()
+    relay.put("kept", "not retained")
+    relay.broker.wait_for("not retained")
     relay.counts("push", backlog=0)
     relay.channel("trim", "mqtt", "--before", str(relay.messages()[-1]["seq"] + 1))
     relay.restart()
-    cloud.allow("replaced", "cleared", "kept")
+    limit[0] = 1000
+    relay.await_waiting(0)
+    assert relay.broker.bodies().count(large) == 3
+    assert relay.broker.retained == {"replaced": b"new", "cleared": b"", "kept": large.encode()}
+
+
+@on_all_stores
+def request_gets_a_topic_past_a_message_that_the_broker_never_takes(world, start):
+    relay = start(broker=Limited(lambda publish: 0x99 if publish.payload.startswith(b"bad") else None))
+    relay.refuse("state", "bad", "bad too", retain=True)
+    relay.refuse("state", "1", "2", retain=True)
     relay.await_retry()
+    assert relay.broker.bodies("state") == []
+    resend(relay)
+    relay.counts("broker", refused_waiting=2)
+    relay.put("state", "3", retain=True)
+    relay.broker.wait_for("3")
+    relay.restart()
+    relay.put("state", "4", retain=True)
+    relay.broker.wait_for("4")
+    relay.broker.judge = lambda _publish: None
+    relay.await_waiting(0)
+    assert relay.broker.bodies("state") == ["1", "2", "3", "4", "bad", "bad too"]
+    assert relay.broker.retained == {"state": b"4"}
+
+
+def test_request_leaves_a_denied_topic_in_order(world):
+    relay = Gateway(world)
+    relay.refuse("denied", "0", "1")
+    resend(relay)
+    lib.until(lambda: [got.payload for got in relay.broker.attempts].count(b"0") >= 2)
+    relay.refuse("denied", "2")
+    relay.counts("broker", refused_waiting=3)
+    relay.denied.clear()
+    relay.put("denied", "3")
+    relay.await_waiting(0)
+    relay.broker.wait_for("3")
+    assert relay.broker.bodies("denied") == numbers(4)
+
+
+def test_operator_gives_up_refused_messages_and_their_topics_continue(world):
+    relay = Gateway(world, broker=Limited(lambda publish: 0x99 if publish.payload == b"bad" else None))
+    relay.refuse("a", "bad")
+    relay.refuse("a", "1")
+    relay.channel("trim", REFUSED, "--before", "2")
+    relay.broker.wait_for("1")
+    relay.refuse("a", "bad")
+    relay.refuse("a", "deleted")
+    relay.channel("delete", REFUSED)
     relay.counts("broker", refused_waiting=0)
-    for topic in "replaced", "cleared", "kept":
-        cloud.bodies_until(topic, "old")
-    assert cloud.retained() == {"replaced": "new", "kept": "old"}
-
-
-def test_retries_become_rare_and_cost_one_message_of_each_topic(world):
-    def tried():
-        return [got.payload[:1] for got in relay.broker.attempts[before:] if got.topic != "ok"]
-
-    def settle():
-        """The bridge has then read the broker's earlier answers, so no timeout fires when the clock jumps."""
-        relay.put("ok", "awake")
-        relay.counts("push", backlog=0)
-
-    relay = Gateway(world, rules="keepalive = 10h")
-    relay.refuse("denied", "1", "2")
-    relay.refuse("photo", "x" * 300000)
-    before = len(relay.broker.attempts)
-    for count, pause in enumerate((30, 60, 120, 240, 480, 960, 1920, 3600, 3600), 1):
-        early = pause - 200 if pause > 400 else 0  # the real time that passes is shorter than the remainder
-        relay.clock.passed_s += early
-        settle()
-        assert early == 0 or relay.retries() == count - 1
-        relay.clock.passed_s += pause - early
-        settle()
-        lib.until(tried, lambda got, wanted=[b"1", b"x"] * count: got[:len(wanted)] == wanted)
-        settle()
-    assert tried() == [b"1", b"x"] * relay.retries()
+    relay.put("a", "2")
+    relay.broker.wait_for("2")
+    relay.refuse("a", "bad")
+    relay.counts("broker", refused_waiting=1)
+    assert relay.broker.bodies("a") == ["1", "2"]
 
 
 def test_retry_counts_expired_messages_and_keeps_those_without_a_rule(world):
@@ -273,15 +322,13 @@ def stop_during_a_retry(world: lib.World, data: str) -> bool:
     relay.refuse("denied", "old")
     relay.refuse("photo", *numbers(40))
     relay.denied.remove("photo")
-    relay.await_retry()
     lib.until(lambda: len(relay.broker.bodies("photo")) > 5)
     began = time.monotonic()
     relay.stop()
     if time.monotonic() - began >= 3:
         return False
     relay.start()
-    relay.await_retry()
-    relay.counts("broker", refused_waiting=1)
+    relay.await_waiting(1)
     assert relay.broker.bodies("photo") == numbers(40)
     assert len(relay.stored(REFUSED)) <= 41 + 3, "one receipt covers many messages"
     return True
@@ -296,8 +343,7 @@ def test_trim_counts_only_the_refused_messages_that_have_not_arrived(world):
     relay.refuse("denied", "old")
     relay.refuse("photo", *numbers(5))
     relay.denied.remove("photo")
-    relay.await_retry()
-    lib.until(lambda: len(relay.stored(REFUSED)) > 6)
+    relay.await_waiting(1)
     relay.channel("trim", REFUSED, "--before", "7")
     relay.counts("broker", refused_waiting=0)
     relay.counts("push", lost=1)
@@ -322,38 +368,88 @@ def broker_gets_the_retained_values_that_retention_deleted_during_an_outage(worl
     assert relay.bridge()["push"]["lost"] > 0 and relay.bridge()["broker"]["sessions_lost"] == 0
 
 
-def test_refused_message_is_kept_as_long_as_its_source_would(world):
-    relay = Gateway(world, '[channel "mqtt"]\nmax_age = 10d\n')
-    relay.refuse("denied", "old")
-    relay.counts("broker", refused_waiting=1)
+LIMITED_SOURCES = """
+[topic "age"]
+channel = age
+[channel "age"]
+max_age = 10d
+[topic "count"]
+channel = count
+[channel "count"]
+max_count = 10
+[topic "bytes"]
+channel = bytes
+[channel "bytes"]
+max_bytes = 1MiB
+[topic "unread"]
+channel = unread
+[channel "unread"]
+max_count = 10
+keep_unread = yes
+"""
+
+
+def test_set_aside_messages_keep_the_written_limits_of_their_own_source(world):
+    def first_kept(channel):
+        return relay.messages(channel)[0]["seq"]
+
+    relay = Gateway(world, LIMITED_SOURCES, rules="keepalive = 18h")
+    relay.denied = {"denied", "age", "count", "bytes", "unread"}
+    relay.refuse("denied", *numbers(3))
+    relay.refuse("age", "old", channel="age")
     relay.clock.passed_s += 8 * machine.DAY
-    relay.refuse("denied", "new")
-    relay.counts("broker", refused_waiting=2)
-    relay.counts("push", lost=0, backlog=0)
+    relay.refuse("age", "new", channel="age")
+    relay.counts("broker", refused_waiting=5)
+    for start, name in itertools.product(range(0, 30, 5), ("count", "bytes", "unread")):
+        size = 100000 * (name == "bytes")
+        relay.refuse(name, *[number.ljust(size) for number in numbers(5, start)], channel=name)
     relay.clock.passed_s += 3 * machine.DAY
-    relay.counts("push", lost=1)
+    lib.until(lambda: [first_kept(name) for name in ("age", "count", "bytes", "unread")] == [2, 21, 21, 21])
+    relay.denied = set()
+    relay.await_waiting(0)
+    arrived = {name: [body.strip() for body in relay.broker.bodies(name)]
+               for name in ("denied", "age", "count", "bytes", "unread")}
+    assert arrived == {"denied": numbers(3), "age": ["new"], "count": numbers(10, 20), "bytes": numbers(10, 20),
+                       "unread": numbers(30)}
+    relay.counts("push", lost=41)
 
 
-def check_set_aside_messages_give_way(relay: Gateway, megabytes: int) -> None:
-    """The store cannot hold them beside their source. The first 12 MB fit."""
-    for count in range(8, 2 * megabytes + 1, 8):
-        relay.refuse("photo", *["x" * 500000] * 8)
-        assert count > 24 or relay.bridge()["push"]["lost"] == 0
-    row = lib.until(relay.bridge, lambda row: 0 < row["push"]["lost"] == count - row["broker"]["refused_waiting"])
-    assert row["broker"]["refused_waiting"] >= 16
-    relay.relay.err.wait_for("event=trimmed_for_space channel=" + REFUSED)
-    relay.put("ok", "still stored")
+def check_full_store_keeps_what_is_set_aside(relay: Gateway) -> None:
+    """Twice as much is published as the store can hold."""
+    photos = b"".join(number.ljust(200000).encode() + b"\n" for number in numbers(400))
+    pub = relay.world.pub(relay.relay.uri, "mqtt", "--meta", '{"topic":"photo"}', stdin=photos)
+    pub.err.wait_for("store_full")
+    relay.denied.clear()
+    relay.pass_time_until(lambda: relay.broker.taken)
+    pub.succeeds()
+    relay.counts("push", sent=400, lost=0, backlog=0)
+    assert [int(body) for body in relay.broker.bodies()] == list(range(400))
 
 
-def test_set_aside_messages_give_way_on_a_small_disk(world):
-    with machine.small_disk(world, "44m"):
-        relay = Gateway(world, '[channel "mqtt"]\nmax_bytes = 22MiB\n', data="disk/relay")
-        check_set_aside_messages_give_way(relay, 28)
+def test_small_disk_makes_publishers_wait_for_a_denied_topic(world):
+    with machine.small_disk(world, "40m"):
+        check_full_store_keeps_what_is_set_aside(Gateway(world, clients.ANONYMOUS, data="disk/relay", listeners=("mqtt",)))
 
 
-def test_set_aside_messages_give_way_after_sent_ones_in_a_small_memory_store(world):
-    config = MEMORY + "when_full = delete_sent\n[limits]\nstore_bytes = 20MiB\n"
-    check_set_aside_messages_give_way(Gateway(world, config), 20)
+def test_small_memory_store_makes_publishers_wait_for_a_denied_topic(world):
+    config = MEMORY + "when_full = delete_sent\n[limits]\nstore_bytes = 40MiB\n"
+    check_full_store_keeps_what_is_set_aside(Gateway(world, config))
+
+
+def test_backlog_that_fills_the_disk_passes_a_broker_that_denies_it_at_first(world):
+    with machine.small_disk(world, "24m"):
+        broker = Limited(lambda publish: 0x87)
+        broker.take_connect = lambda *_: False
+        relay = Gateway(world, clients.ANONYMOUS, broker=broker, data="disk/relay", listeners=("mqtt",))
+        bodies = b"".join(number.ljust(1000).encode() + b"\n" for number in numbers(30000))
+        pub = world.pub(relay.relay.uri, "mqtt", "--meta", '{"topic":"a"}', stdin=bodies)
+        pub.err.wait_for("store_full")
+        del broker.take_connect
+        lib.until(lambda: relay.bridge()["broker"]["refused"] > 5000)
+        broker.judge = lambda _publish: None
+        pub.succeeds()
+        relay.counts("push", sent=30000, lost=0, backlog=0)
+        assert [int(body) for body in broker.bodies()] == list(range(30000))
 
 
 def test_message_that_ends_the_connection_moves_aside(world):
@@ -370,7 +466,7 @@ def test_message_that_ends_the_connection_moves_aside(world):
     relay.put("position", "last")
     broker.wait_for("last")
     relay.counts("broker", refused=51)
-    assert len(broker.hellos) <= 6
+    assert len(broker.hellos) <= 5 + len(relay.relay.events("bridge_resending"))
 
 
 def test_resets_during_a_large_message_are_no_refusal(world):
@@ -395,7 +491,8 @@ def test_small_denied_message_of_a_known_size_does_not_stop_those_behind_it(worl
     broker = Limited(lambda publish: CLOSE if publish.topic == "denied" else None)
     relay = stored_before(world, section(broker, 'push = "#"', 4), fill)
     relay.counts("broker", refused=1)
-    assert broker.bodies("position") == ["here"] and len(broker.hellos) <= 6
+    broker.wait_for("here")
+    assert len(broker.hellos) <= 5 + len(relay.relay.events("bridge_resending"))
 
 
 def test_qos_0_message_that_ends_the_connection_spares_its_neighbors(world):
@@ -410,7 +507,6 @@ def test_qos_0_message_that_ends_the_connection_spares_its_neighbors(world):
     relay.counts("push", sent=100, lost=0, backlog=0)
     assert broker.bodies() == numbers(100) and relay.stored(REFUSED) == ["retained"]
     relay.reload(section(broker, 'push = "#"\nretain = no', 4))
-    resend(relay)
     broker.wait_for("retained")
 
 
@@ -425,44 +521,6 @@ def test_qos_0_messages_on_a_broken_connection_count_as_lost(world):
         connection.receive("a")
     connection.send(wire.packet(wire.DISCONNECT, b"\x8b"))
     relay.counts("push", lost=1)
-
-
-def test_message_that_is_sent_again_does_not_replace_a_newer_retained_value(world):
-    broker = Limited(lambda publish: 0x87 if publish.payload == b"old" else None)
-    relay = bridged.Relay(world, section(broker, "push = state"))
-    relay.put("state", "old", "new", retain=True)
-    relay.counts("broker", refused_waiting=1)
-    broker.judge = lambda _publish: None
-    resend(relay)
-    lib.until(broker.bodies, lambda bodies: bodies == ["new", "old", "new"])
-
-
-def check_cleared_topic_stays_cleared(world: lib.World, listeners: tuple[str, ...], qos: int) -> None:
-    broker = Limited(lambda publish: CLOSE if publish.payload == b"on" else None)
-    relay = bridged.Relay(world, clients.ANONYMOUS * len(listeners) + section(broker, "push = alarm/#", 4),
-                          listeners=listeners)
-    relay.put("alarm/fire", "on", retain=True, qos=qos)
-    relay.put("alarm/door", "open", retain=True)
-    relay.counts("broker", refused_waiting=1)
-    world.pub(relay.relay.uri, "mqtt", "--meta", '{"topic":"alarm/fire","retain":true}', "").succeeds()
-    broker.wait_for("")
-    broker.judge = lambda _publish: None
-    resend(relay)
-    lib.until(broker.bodies, lambda bodies: bodies == ["open", "", "on", ""])
-    assert broker.retained == {"alarm/fire": b"", "alarm/door": b"open"}
-    relay.counts("broker", refused_waiting=0)
-
-
-def test_message_that_is_sent_again_does_not_revive_a_cleared_topic(world):
-    check_cleared_topic_stays_cleared(world, ("mqtt",), 1)
-
-
-def test_message_that_is_sent_again_does_not_revive_a_cleared_topic_at_qos_0(world):
-    check_cleared_topic_stays_cleared(world, ("mqtt",), 0)
-
-
-def test_message_that_is_sent_again_does_not_revive_a_cleared_topic_without_a_listener(world):
-    check_cleared_topic_stays_cleared(world, (), 1)
 
 
 def test_refused_message_waits_for_room_in_a_full_store(world):

@@ -12,7 +12,7 @@ static unsigned attempts_per_hour(size_t size, tf_time longest_pause)
     static const uint8_t payload[200000];
     const tf_mqtt_outgoing message = {.seq = 1, .qos = 1, .topic = tf_slice_str("t"), .payload = {payload, size}};
     const tf_mqtt_terms terms = {.version = TF_MQTT_V5, .max_qos = 1, .max_in_flight = 1, .max_packet = UINT32_MAX};
-    tf_mqtt_outflow *outflow = tf_mqtt_outflow_new(tf_test_mem());
+    tf_mqtt_outflow *outflow = tf_mqtt_outflow_new(tf_test_mem(), 0);
     tf_mqtt_queue queue;
     unsigned attempts = 0;
     tf_mqtt_queue_add(outflow, &queue);
@@ -63,7 +63,7 @@ static void put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, uint64_t seq, co
 static closing send_through_closes(closing c)
 {
     const tf_mqtt_terms terms = {.version = TF_MQTT_V311, .max_qos = 1, .max_in_flight = 1, .max_packet = UINT32_MAX};
-    tf_mqtt_outflow *outflow = tf_mqtt_outflow_new(tf_test_mem());
+    tf_mqtt_outflow *outflow = tf_mqtt_outflow_new(tf_test_mem(), 0);
     tf_mqtt_queue queue;
     tf_mqtt_packet packet;
     uint64_t seq = 0;
@@ -85,7 +85,7 @@ static closing send_through_closes(closing c)
             (void)tf_mqtt_outflow_answer(outflow, c.took, &(tf_mqtt_packet){.type = TF_MQTT_PUBACK, .id = packet.id});
         }
         for (; tf_mqtt_outflow_next_aside(outflow, NULL) != NULL; c.aside++) {
-            tf_mqtt_outflow_finish_aside(outflow);
+            tf_mqtt_outflow_finish_aside(outflow, c.aside + 1);
         }
     }
     tf_mqtt_queue_remove(outflow, &queue);
@@ -135,7 +135,6 @@ typedef struct model {
     uint8_t over_quota;    /* the answer beyond it */
     unsigned refuse_every; /* so many messages, with `refusal`; 0: none */
     uint8_t refusal;
-    tf_time outage_end; /* it refuses everything from the 100th message until then */
 } model;
 
 typedef struct outcome {
@@ -154,7 +153,6 @@ typedef struct run {
     unsigned put;
     tf_time second;
     unsigned used;
-    unsigned taken;
     unsigned arrivals[MESSAGES + 1];
     uint32_t last[TOPICS];
     tf_time sent_at[20 * MESSAGES];
@@ -177,9 +175,6 @@ static uint8_t judge(run *r, uint32_t number)
     if (is_bad(&r->model, number)) {
         return r->model.refusal;
     }
-    if (r->taken >= 100 && r->now < r->model.outage_end) {
-        return TF_MQTT_NOT_AUTHORIZED;
-    }
     if (r->now / TF_SECOND != r->second) {
         r->second = r->now / TF_SECOND;
         r->used = 0;
@@ -199,7 +194,6 @@ static void receive(run *r, const tf_mqtt_packet *publish)
     }
     const uint8_t reason = judge(r, number);
     if (reason == TF_MQTT_SUCCESS) {
-        r->taken++;
         r->outcome.overtaken += r->arrivals[number]++ == 0 && number < r->last[number % TOPICS];
         r->last[number % TOPICS] = number;
     }
@@ -244,8 +238,7 @@ static void step(run *r, const tf_mqtt_terms *terms)
     }
     for (const tf_mqtt_outgoing *aside; (aside = tf_mqtt_outflow_next_aside(r->outflow, NULL)) != NULL;) {
         ck_assert(is_bad(&r->model, (uint32_t)aside->seq));
-        r->outcome.aside++;
-        tf_mqtt_outflow_finish_aside(r->outflow);
+        tf_mqtt_outflow_finish_aside(r->outflow, ++r->outcome.aside);
     }
 }
 
@@ -262,7 +255,7 @@ static outcome send_backlog(model m)
                                  .round_trip = m.round_trip};
     memset(r, 0, sizeof(*r));
     r->model = m;
-    r->outflow = tf_mqtt_outflow_new(tf_test_mem());
+    r->outflow = tf_mqtt_outflow_new(tf_test_mem(), 0);
     tf_mqtt_outflow_configure(r->outflow, &(tf_mqtt_outflow_config){.rate = m.rate, .sets_aside = true});
     tf_mqtt_queue_add(r->outflow, &r->queue);
     tf_mqtt_outflow_connect(r->outflow, &terms);
@@ -321,7 +314,7 @@ START_TEST(outflow_passes_refused_messages_without_repeating_others)
         outcome o = send_backlog((model){
             .version = TF_MQTT_V5, .round_trip = 20 * TF_MS, .refuse_every = every, .refusal = TF_MQTT_NOT_AUTHORIZED});
         ck_assert_uint_eq(o.overtaken, 0);
-        ck_assert_uint_eq(o.attempts, MESSAGES + 2 * o.aside);
+        ck_assert_uint_le(o.attempts, MESSAGES - o.aside + 10);
         ck_assert_uint_le(o.took, 30 * TF_SECOND);
     }
 }
@@ -335,14 +328,6 @@ START_TEST(outflow_passes_a_topic_that_is_always_over_its_own_quota)
 }
 END_TEST
 
-START_TEST(outflow_sets_nothing_aside_while_everything_is_refused)
-{
-    outcome o = send_backlog((model){.version = TF_MQTT_V5, .round_trip = TF_MS, .outage_end = TEN_MINUTES});
-    ck_assert_uint_eq(o.overtaken, 0);
-    ck_assert_uint_le(o.attempts, MESSAGES + 300);
-}
-END_TEST
-
 /* -- a broker that closes the connection at each refusal ----------------------------------------------------------- */
 
 #define CLOSER_QUEUES 20u
@@ -353,17 +338,13 @@ END_TEST
 typedef struct closer {
     uint8_t reason; /* of the refusal that precedes the close; 0: there is none, as in version 3.1.1 */
     unsigned queue_count;
-    uint32_t refused;    /* so many messages at the start of each queue */
-    const char *topics;  /* of one letter, used in turn; capitals are denied */
-    uint32_t granted_at; /* the second from which they are not; 0: never */
+    const char *topics; /* of one letter, used in turn; capitals are denied */
     tf_time ends_at;
     tf_mqtt_outflow *outflow;
     tf_mqtt_queue queues[CLOSER_QUEUES];
     tf_backoff backoff;
     tf_time now;
     uint32_t seconds;
-    tf_time judged_at;
-    tf_time exposed; /* a right that had returned in this time would have let a later message arrive first */
     tf_time longest; /* delay of a message that was taken */
     unsigned taken;
     unsigned dials;
@@ -405,11 +386,8 @@ static bool closer_judge(closer *c, const tf_mqtt_packet *publish)
 {
     uint32_t second = 0;
     memcpy(&second, publish->payload.data, sizeof(second));
-    const bool has_right = publish->topic.data[0] >= 'a' || (c->granted_at != 0 && second >= c->granted_at);
-    const bool is_taken = second >= c->refused && has_right;
+    const bool is_taken = publish->topic.data[0] >= 'a';
     const tf_mqtt_packet ack = {.type = TF_MQTT_PUBACK, .id = publish->id, .reason = is_taken ? 0 : c->reason};
-    c->exposed += second >= strlen(c->topics) ? c->now - c->judged_at : 0;
-    c->judged_at = c->now;
     if (is_taken) {
         c->taken++;
         c->longest = tf_time_max(c->longest, c->now - second * TF_SECOND);
@@ -439,13 +417,13 @@ static void closer_step(closer *c)
         closer_dial(c);
     }
     for (; tf_mqtt_outflow_next_aside(c->outflow, NULL) != NULL; c->aside++) {
-        tf_mqtt_outflow_finish_aside(c->outflow);
+        tf_mqtt_outflow_finish_aside(c->outflow, c->aside + 1);
     }
 }
 
 static void closer_run(closer *c)
 {
-    c->outflow = tf_mqtt_outflow_new(tf_test_mem());
+    c->outflow = tf_mqtt_outflow_new(tf_test_mem(), 0);
     tf_mqtt_outflow_configure(c->outflow, &(tf_mqtt_outflow_config){.sets_aside = true});
     for (unsigned i = 0; i < c->queue_count; i++) {
         tf_mqtt_queue_add(c->outflow, &c->queues[i]);
@@ -460,66 +438,16 @@ static void closer_run(closer *c)
     tf_mqtt_outflow_free(c->outflow);
 }
 
-START_TEST(outflow_keeps_the_order_when_a_closing_broker_soon_restores_a_right)
-{
-    for (unsigned count = 1; count <= CLOSER_QUEUES; count++) {
-        closer c = {.reason = TF_MQTT_NOT_AUTHORIZED, .queue_count = count, .topics = "AB", .ends_at = 60 * TF_SECOND};
-        closer_run(&c);
-        ck_assert_uint_eq(c.exposed, 0);
-        ck_assert_uint_eq(c.aside, 0);
-    }
-}
-END_TEST
-
-START_TEST(outflow_seldom_overtakes_and_backs_off_while_a_closing_broker_refuses_everything)
+START_TEST(outflow_dials_a_few_times_for_each_topic_while_a_closing_broker_refuses_everything)
 {
     const uint8_t reasons[] = {0, TF_MQTT_NOT_AUTHORIZED, TF_MQTT_UNSPECIFIED_ERROR};
     for (size_t i = 0; i < sizeof(reasons); i++) {
-        for (unsigned count = 1; count <= 3; count++) {
+        for (unsigned count = 1; count <= CLOSER_QUEUES; count++) {
             closer c = {.reason = reasons[i], .queue_count = count, .topics = "AB", .ends_at = TEN_MINUTES};
             closer_run(&c);
-            ck_assert_uint_le(c.exposed, count * TEN_MINUTES / 100);
-            ck_assert_uint_le(c.dials / count, 80);
-            ck_assert_uint_eq(c.aside, 0);
+            ck_assert_uint_le(c.dials, 1 + 8 * count);
+            ck_assert_uint_eq(c.aside, c.seconds * count);
         }
-    }
-}
-END_TEST
-
-START_TEST(outflow_passes_a_refused_message_within_its_topic_at_a_closing_broker)
-{
-    const struct {
-        uint8_t reason;
-        tf_time longest;
-    } cases[] = {
-        {0, 10 * TF_SECOND}, {TF_MQTT_UNSPECIFIED_ERROR, 10 * TF_SECOND}, {TF_MQTT_NOT_AUTHORIZED, 90 * TF_SECOND}};
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        closer c = {.reason = cases[i].reason, .queue_count = 3, .refused = 1, .topics = "a", .ends_at = TEN_MINUTES};
-        closer_run(&c);
-        ck_assert_uint_eq(c.aside, c.queue_count);
-        ck_assert_uint_ge(c.taken / c.queue_count, c.seconds - 2);
-        ck_assert_uint_le(c.longest, cases[i].longest);
-    }
-}
-END_TEST
-
-START_TEST(outflow_soon_passes_a_message_that_a_closing_broker_denies_for_its_payload)
-{
-    closer c = {
-        .reason = TF_MQTT_NOT_AUTHORIZED, .queue_count = 1, .refused = 1, .topics = "a", .ends_at = TEN_MINUTES};
-    closer_run(&c);
-    ck_assert_uint_eq(c.aside, 1);
-    ck_assert_uint_le(c.longest, 5 * TF_SECOND);
-}
-END_TEST
-
-START_TEST(outflow_sets_nothing_aside_once_a_closing_broker_grants_a_slow_topic)
-{
-    closer c = {.reason = TF_MQTT_NOT_AUTHORIZED, .queue_count = 1, .topics = "Abb", .ends_at = TEN_MINUTES};
-    for (c.granted_at = 100; c.granted_at < 130; c.granted_at++) {
-        closer each = c;
-        closer_run(&each);
-        ck_assert_uint_eq(each.aside, (c.granted_at + 2) / 3);
     }
 }
 END_TEST
@@ -545,17 +473,26 @@ typedef struct retrying {
     tf_mqtt_queue aside;
 } retrying;
 
-static void begin_retry(retrying *r, tf_mqtt_retry retry, uint8_t qos)
+/* As at a start, when the topic's first message is read from the channel of refused messages. */
+static void put_retry(retrying *r, tf_mqtt_outgoing message)
 {
-    const tf_mqtt_outgoing message = {.seq = 1, .retry = retry, .qos = qos, .topic = tf_slice_str("old")};
-    r->outflow = tf_mqtt_outflow_new(tf_test_mem());
+    tf_mqtt_waiting *waiting = tf_mqtt_outflow_waiting(r->outflow);
+    tf_time deadline = TF_NEVER;
+    ck_assert_int_eq(tf_mqtt_waiting_add(waiting, message.topic, message.seq), TF_OK);
+    ck_assert_uint_eq(tf_mqtt_waiting_wake(waiting, 0, &deadline), message.seq);
+    ck_assert(tf_mqtt_waiting_begin_retry(waiting, &message));
+    ck_assert_int_eq(tf_mqtt_queue_put(r->outflow, &r->aside, &message), TF_OK);
+}
+
+static void begin(retrying *r, tf_mqtt_version version, bool sets_aside)
+{
+    r->outflow = tf_mqtt_outflow_new(tf_test_mem(), 0);
     r->terms = (tf_mqtt_terms){
-        .version = TF_MQTT_V5, .has_session = true, .max_qos = 2, .max_in_flight = 10, .max_packet = UINT32_MAX};
-    tf_mqtt_outflow_configure(r->outflow, &(tf_mqtt_outflow_config){.sets_aside = true});
+        .version = version, .has_session = true, .max_qos = 2, .max_in_flight = 10, .max_packet = UINT32_MAX};
+    tf_mqtt_outflow_configure(r->outflow, &(tf_mqtt_outflow_config){.sets_aside = sets_aside});
     tf_mqtt_queue_add(r->outflow, &r->live);
     tf_mqtt_queue_add(r->outflow, &r->aside);
     tf_mqtt_outflow_connect(r->outflow, &r->terms);
-    ck_assert_int_eq(tf_mqtt_queue_put(r->outflow, &r->aside, &message), TF_OK);
 }
 
 static void end_retry(retrying *r)
@@ -582,20 +519,18 @@ static void reconnect(const retrying *r, tf_time now)
 
 START_TEST(outflow_sends_a_doubtful_retry_alone_and_lets_others_pass_after_its_close)
 {
-    const tf_mqtt_outgoing next = {.seq = 2, .retry = TF_MQTT_RETRY_DOUBTFUL, .qos = 1, .topic = tf_slice_str("next")};
     retrying r;
     tf_mqtt_packet packet;
-    begin_retry(&r, TF_MQTT_RETRY_DOUBTFUL, 0);
+    begin(&r, TF_MQTT_V311, true);
+    put_retry(&r, (tf_mqtt_outgoing){.seq = 1, .topic = tf_slice_str("old")});
     ck_assert_uint_eq(expect_next(&r, 0, "old").qos, 1);
     put(r.outflow, &r.live, 1, "live", LARGE);
     ck_assert(!tf_mqtt_outflow_next(r.outflow, 0, 0, &packet));
     reconnect(&r, 0);
-    ck_assert_uint_eq(r.aside.declined, 1);
-    ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.aside, &next), TF_OK);
-    packet = expect_next(&r, TF_SECOND, "live");
-    ck_assert(
-        !tf_mqtt_outflow_answer(r.outflow, TF_SECOND, &(tf_mqtt_packet){.type = TF_MQTT_PUBACK, .id = packet.id}));
-    (void)expect_next(&r, tf_mqtt_outflow_deadline(r.outflow, TF_SECOND), "next");
+    put_retry(&r, (tf_mqtt_outgoing){.seq = 2, .qos = 1, .topic = tf_slice_str("next")});
+    packet = expect_next(&r, 0, "live");
+    ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &(tf_mqtt_packet){.type = TF_MQTT_PUBACK, .id = packet.id}));
+    (void)expect_next(&r, tf_mqtt_outflow_deadline(r.outflow, 0), "next");
     end_retry(&r);
 }
 END_TEST
@@ -603,37 +538,15 @@ END_TEST
 START_TEST(outflow_repeats_a_qos_2_retry_under_its_id_before_it_releases_that)
 {
     retrying r;
-    begin_retry(&r, TF_MQTT_RETRY_DOUBTFUL, 2);
+    begin(&r, TF_MQTT_V311, true);
+    put_retry(&r, (tf_mqtt_outgoing){.seq = 1, .qos = 2, .topic = tf_slice_str("old")});
     const uint16_t id = expect_next(&r, 0, "old").id;
     reconnect(&r, 0);
     tf_mqtt_packet packet = expect_next(&r, TEN_MINUTES, "old");
     ck_assert(packet.dup && packet.id == id);
     reconnect(&r, TEN_MINUTES);
-    ck_assert_uint_eq(r.aside.declined, 1);
     packet = expect_next(&r, 2 * TEN_MINUTES, "");
     ck_assert(packet.type == TF_MQTT_PUBREL && packet.id == id);
-    end_retry(&r);
-}
-END_TEST
-
-/* The broker took the first message before the right was withdrawn, so its PUBCOMP says nothing about the second. */
-START_TEST(outflow_takes_no_late_pubcomp_for_a_sign_that_the_broker_takes_others)
-{
-    retrying r;
-    const tf_mqtt_outgoing second = {.seq = 2, .qos = 2, .topic = tf_slice_str("old")};
-    begin_retry(&r, TF_MQTT_RETRY_NONE, 2);
-    ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.aside, &second), TF_OK);
-    tf_mqtt_packet consent = {.type = TF_MQTT_PUBREC, .id = expect_next(&r, 0, "old").id};
-    tf_mqtt_packet refusal = {
-        .type = TF_MQTT_PUBREC, .id = expect_next(&r, 0, "old").id, .reason = TF_MQTT_NOT_AUTHORIZED};
-    ck_assert(tf_mqtt_outflow_answer(r.outflow, 0, &consent));
-    ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &refusal));
-    consent.type = TF_MQTT_PUBCOMP;
-    ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &consent));
-    for (tf_time now = 60 * TF_SECOND; now < TEN_MINUTES; now += 60 * TF_SECOND) {
-        refusal.id = expect_next(&r, now, "old").id;
-        ck_assert(!tf_mqtt_outflow_answer(r.outflow, now, &refusal));
-    }
     end_retry(&r);
 }
 END_TEST
@@ -643,67 +556,69 @@ START_TEST(outflow_finds_qos_2_ids_while_a_stalled_queue_holds_the_highest)
 {
     retrying r;
     tf_mqtt_outgoing message = {.seq = 1, .qos = 2, .topic = tf_slice_str("old")};
-    begin_retry(&r, TF_MQTT_RETRY_NONE, 2);
+    begin(&r, TF_MQTT_V5, false);
+    ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.aside, &message), TF_OK);
     r.terms.max_in_flight = TF_MQTT_OUTFLOW_QOS2_IDS;
     reconnect(&r, 0);
     const tf_mqtt_packet refusal = {
         .type = TF_MQTT_PUBREC, .id = expect_next(&r, 0, "old").id, .reason = TF_MQTT_NOT_AUTHORIZED};
     while (message.seq++ < TF_MQTT_OUTFLOW_QOS2_IDS) {
         ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.aside, &message), TF_OK);
-        (void)expect_next(&r, 0, "old");
+        (void)expect_next(&r, TF_SECOND, "old");
     }
-    ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &refusal));
-    reconnect(&r, 0);
+    ck_assert(!tf_mqtt_outflow_answer(r.outflow, TF_SECOND, &refusal));
+    reconnect(&r, TF_SECOND);
 
     message.topic = tf_slice_str("live");
     ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.live, &message), TF_OK);
-    tf_mqtt_packet ack = {.type = TF_MQTT_PUBREC, .id = expect_next(&r, 0, "live").id};
-    ck_assert(tf_mqtt_outflow_answer(r.outflow, 0, &ack));
+    tf_mqtt_packet ack = {.type = TF_MQTT_PUBREC, .id = expect_next(&r, TF_SECOND, "live").id};
+    ck_assert(tf_mqtt_outflow_answer(r.outflow, TF_SECOND, &ack));
     ack.type = TF_MQTT_PUBCOMP;
-    ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &ack));
-    ck_assert_uint_eq(expect_next(&r, TF_SECOND, "old").id, refusal.id);
+    ck_assert(!tf_mqtt_outflow_answer(r.outflow, TF_SECOND, &ack));
+    ck_assert_uint_eq(expect_next(&r, 2 * TF_SECOND, "old").id, refusal.id);
     end_retry(&r);
 }
 END_TEST
 
-START_TEST(outflow_gives_a_likely_retry_a_second_attempt_after_a_quota)
+START_TEST(outflow_sends_a_lower_qos_after_the_release_of_its_topic_and_in_version_3_after_the_exchange)
 {
-    retrying r;
-    begin_retry(&r, TF_MQTT_RETRY_LIKELY, 1);
-    for (unsigned attempt = 0; attempt < 2; attempt++) {
-        const tf_time now = attempt * TEN_MINUTES;
-        const tf_mqtt_packet refusal = {
-            .type = TF_MQTT_PUBACK, .id = expect_next(&r, now, "old").id, .reason = TF_MQTT_QUOTA_EXCEEDED};
-        ck_assert(!tf_mqtt_outflow_answer(r.outflow, now, &refusal));
-        ck_assert_uint_eq(r.aside.declined, attempt);
+    for (tf_mqtt_version version = TF_MQTT_V311; version <= TF_MQTT_V5; version++) {
+        const tf_mqtt_outgoing first = {.seq = 1, .qos = 2, .topic = tf_slice_str("live")};
+        retrying r;
+        tf_mqtt_packet packet;
+        begin(&r, version, true);
+        ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.live, &first), TF_OK);
+        put(r.outflow, &r.live, 2, "live", 1);
+        tf_mqtt_packet ack = {.type = TF_MQTT_PUBREC, .id = expect_next(&r, 0, "live").id};
+        ck_assert(!tf_mqtt_outflow_next(r.outflow, 0, 0, &packet));
+        ck_assert(tf_mqtt_outflow_answer(r.outflow, 0, &ack));
+        ck_assert(tf_mqtt_outflow_next(r.outflow, 0, 0, &packet) == (version == TF_MQTT_V5));
+        ack.type = TF_MQTT_PUBCOMP;
+        ck_assert(!tf_mqtt_outflow_answer(r.outflow, 0, &ack));
+        ck_assert(tf_mqtt_outflow_next(r.outflow, 0, 0, &packet) == (version == TF_MQTT_V311));
+        end_retry(&r);
     }
-    end_retry(&r);
 }
 END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {outflow_repeats_a_large_message_less_often_than_a_small_one,
-                                  outflow_keeps_large_messages_in_place_on_a_bad_link,
-                                  outflow_waits_only_once_for_a_denied_topic_of_large_messages,
-                                  outflow_blames_no_link_for_a_small_message_a_new_size_or_a_reason_code,
-                                  outflow_keeps_its_rate_in_every_second,
-                                  outflow_follows_a_reported_quota_in_order,
-                                  outflow_ends_each_topic_on_its_newest_message_after_silent_discards,
-                                  outflow_passes_refused_messages_without_repeating_others,
-                                  outflow_passes_a_topic_that_is_always_over_its_own_quota,
-                                  outflow_sets_nothing_aside_while_everything_is_refused,
-                                  outflow_keeps_the_order_when_a_closing_broker_soon_restores_a_right,
-                                  outflow_seldom_overtakes_and_backs_off_while_a_closing_broker_refuses_everything,
-                                  outflow_passes_a_refused_message_within_its_topic_at_a_closing_broker,
-                                  outflow_soon_passes_a_message_that_a_closing_broker_denies_for_its_payload,
-                                  outflow_sets_nothing_aside_once_a_closing_broker_grants_a_slow_topic,
-                                  outflow_keeps_up_beside_denied_topics_at_a_closing_broker,
-                                  outflow_sends_a_doubtful_retry_alone_and_lets_others_pass_after_its_close,
-                                  outflow_repeats_a_qos_2_retry_under_its_id_before_it_releases_that,
-                                  outflow_takes_no_late_pubcomp_for_a_sign_that_the_broker_takes_others,
-                                  outflow_finds_qos_2_ids_while_a_stalled_queue_holds_the_highest,
-                                  outflow_gives_a_likely_retry_a_second_attempt_after_a_quota,
-                                  NULL};
+    const TTest *const tests[] = {
+        outflow_repeats_a_large_message_less_often_than_a_small_one,
+        outflow_keeps_large_messages_in_place_on_a_bad_link,
+        outflow_waits_only_once_for_a_denied_topic_of_large_messages,
+        outflow_blames_no_link_for_a_small_message_a_new_size_or_a_reason_code,
+        outflow_keeps_its_rate_in_every_second,
+        outflow_follows_a_reported_quota_in_order,
+        outflow_ends_each_topic_on_its_newest_message_after_silent_discards,
+        outflow_passes_refused_messages_without_repeating_others,
+        outflow_passes_a_topic_that_is_always_over_its_own_quota,
+        outflow_dials_a_few_times_for_each_topic_while_a_closing_broker_refuses_everything,
+        outflow_keeps_up_beside_denied_topics_at_a_closing_broker,
+        outflow_sends_a_doubtful_retry_alone_and_lets_others_pass_after_its_close,
+        outflow_repeats_a_qos_2_retry_under_its_id_before_it_releases_that,
+        outflow_finds_qos_2_ids_while_a_stalled_queue_holds_the_highest,
+        outflow_sends_a_lower_qos_after_the_release_of_its_topic_and_in_version_3_after_the_exchange,
+        NULL};
     return tf_test_run("mqtt/outflow", tests);
 }

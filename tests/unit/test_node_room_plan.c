@@ -18,7 +18,6 @@ static size_t make_shares(tf_test_random *random, const tf_room_facts *facts, tf
         const uint64_t size = below(random, (facts->size - facts->free) / count) >> below(random, 12);
         shares[i] = (tf_room_share){.size = size,
                                     .unclaimed = tf_test_random_chance(random, 1, 3) ? 0 : below(random, size),
-                                    .excess = tf_test_random_chance(random, 1, 8) ? below(random, size) : 0,
                                     .is_sent = facts->deletes_sent && tf_test_random_chance(random, 1, 2)};
     }
     return count;
@@ -27,10 +26,8 @@ static size_t make_shares(tf_test_random *random, const tf_room_facts *facts, tf
 static void check_share(const tf_room_facts *facts, const tf_room_share *share, uint64_t most_left)
 {
     const uint64_t headroom = tf_room_headroom(facts->size);
-    if (share->taken > share->unclaimed) {
-        ck_assert_uint_le(share->taken, share->excess);
-        ck_assert_uint_lt(facts->free, headroom);
-    } else if (share->taken > 0) {
+    ck_assert_uint_le(share->taken, share->unclaimed);
+    if (share->taken > 0) {
         ck_assert(share->is_sent || facts->free < headroom || facts->was_refused);
         ck_assert_uint_eq(share->unclaimed - share->taken, most_left);
     }
@@ -65,8 +62,7 @@ START_TEST(plan_takes_only_unclaimed_bytes_and_from_the_largest_channels)
         uint64_t most_left[2] = {0}; /* by is_sent */
         for (size_t i = 0; i < count; i++) {
             const bool is_offered = shares[i].is_sent || facts.free < tf_room_headroom(facts.size) || facts.was_refused;
-            if (is_offered && shares[i].taken <= shares[i].unclaimed &&
-                shares[i].unclaimed - shares[i].taken > most_left[shares[i].is_sent]) {
+            if (is_offered && shares[i].unclaimed - shares[i].taken > most_left[shares[i].is_sent]) {
                 most_left[shares[i].is_sent] = shares[i].unclaimed - shares[i].taken;
             }
         }

@@ -3,17 +3,20 @@
 #include <stdlib.h>
 
 #include "node/base/backoff.h"
+#include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/bridge/aside.h"
 #include "node/mqtt/bridge/echoes.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/pull.h"
 #include "node/mqtt/bridge/push.h"
+#include "node/mqtt/bridge/resend.h"
 #include "node/mqtt/bridge/socket.h"
 #include "node/mqtt/bridge/values.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/rpc/bridge_report.h"
 #include "node/sys/edge_mem.h"
+#include "proto/amounts.h"
 
 #define DRAIN_LIMIT (3 * TF_SECOND)
 #define READ_LIMIT (5 * TF_SECOND) /* the first connection waits at most so long for the retained values to be read */
@@ -38,6 +41,7 @@ struct tf_mqtt_bridge {
     tf_mqtt_push *push;
     tf_mqtt_pull *pull;
     tf_mqtt_aside *aside;
+    tf_mqtt_resend *resend;
     tf_mqtt_socket *socket; /* NULL: it waits for `dial_at` */
     bool is_open;           /* the protocol runs on the socket */
     bool is_online;
@@ -52,6 +56,7 @@ struct tf_mqtt_bridge {
     tf_time drain_by; /* TF_NEVER: it is not draining */
     tf_mqtt_problem refusal;
     tf_mqtt_problem filter_refusal;
+    tf_mqtt_problem message_refusal; /* the broker has taken no message since */
     char offline_because[TF_WHY_MAX];
     bool overlaps; /* a pull may match what a push sends */
     uint64_t sessions_lost;
@@ -129,10 +134,10 @@ static bool comes_back(const tf_mqtt_bridge *bridge, tf_slice topic)
     return bridge->overlaps && tf_mqtt_bridge_pulled_topic(bridge->context.settings, topic).len > 0;
 }
 
-static bool is_overtaken(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
+static bool is_overtaken(void *ctx, const tf_mqtt_outgoing *message)
 {
     const tf_mqtt_bridge *bridge = ctx;
-    return tf_mqtt_values_is_overtaken(&bridge->context, tf_slice_str(tf_mqtt_push_source(queue)), message);
+    return tf_mqtt_values_is_overtaken(&bridge->context, message);
 }
 
 static void on_sent(void *ctx, const tf_mqtt_packet *publish)
@@ -143,26 +148,39 @@ static void on_sent(void *ctx, const tf_mqtt_packet *publish)
     }
 }
 
-static void on_accepted(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
+static void settle_retry(void *ctx, const tf_mqtt_outgoing *message)
 {
     const tf_mqtt_bridge *bridge = ctx;
-    tf_mqtt_push_note_accepted(bridge->push, queue, message);
-    if (message->retain && comes_back(bridge, message->topic)) {
-        const tf_mqtt_packet publish = {.topic = message->topic, .payload = message->payload};
-        tf_mqtt_ledger_note_pushed(bridge->ledger, &publish, tf_slice_str(tf_mqtt_push_source(queue)), message->seq);
+    if (message->retry != TF_MQTT_RETRY_NONE) {
+        tf_mqtt_resend_settle(bridge->resend, message);
     }
 }
 
-static void on_set_aside(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message,
-                         tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause)
+static void on_accepted(void *ctx, const tf_mqtt_outgoing *message)
 {
-    const tf_mqtt_bridge_context *context = &((const tf_mqtt_bridge *)ctx)->context;
+    tf_mqtt_bridge *bridge = ctx;
+    settle_retry(bridge, message);
+    tf_mqtt_problem_clear(&bridge->message_refusal, &bridge->context, bridge->context.settings->uri);
+    if (message->retain && comes_back(bridge, message->topic)) {
+        const tf_mqtt_packet publish = {.topic = message->topic, .payload = message->payload};
+        tf_mqtt_ledger_note_pushed(bridge->ledger, &publish, tf_slice_str(message->source), message->seq);
+    }
+}
+
+static void on_refused(void *ctx, const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause)
+{
+    tf_mqtt_bridge *bridge = ctx;
+    const tf_mqtt_bridge_context *context = &bridge->context;
     char reason[TF_WHY_MAX];
     (void)tf_why(reason, "%s", tf_mqtt_stall_text(kind));
     tf_mqtt_cause_append(cause, reason);
-    TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_refused", tf_log_str("source", tf_mqtt_push_source(queue)),
+    TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_refused", tf_log_str("source", message->source),
                        tf_log_uint("seq", message->seq), tf_log_bytes("topic", message->topic),
                        tf_log_str("reason", reason), tf_log_str("moved_to", context->settings->refused_channel));
+    const bool holds_topic = message->retry == TF_MQTT_RETRY_NONE && cause->reason != TF_MQTT_PACKET_TOO_LARGE;
+    if (holds_topic && !tf_mqtt_problem_is_set(&bridge->message_refusal)) {
+        tf_mqtt_problem_set_refusal(&bridge->message_refusal, context, context->settings->uri, message, kind, cause);
+    }
 }
 
 static bool has_overlap(const tf_mqtt_bridge *bridge)
@@ -195,14 +213,15 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
     bridge->context = *context;
     bridge->drain_by = TF_NEVER;
     bridge->ledger = tf_mqtt_ledger_new(&bridge->context);
-    bridge->outflow = tf_mqtt_outflow_new(context->view.mem);
+    bridge->outflow = tf_mqtt_outflow_new(context->view.mem, context->view.instance);
     if (bridge->ledger != NULL && bridge->outflow != NULL) {
         tf_mqtt_outflow_configure(bridge->outflow, &(tf_mqtt_outflow_config){.rate = settings->rate,
                                                                              .sets_aside = !settings->stalls,
                                                                              .is_overtaken = is_overtaken,
                                                                              .sent = on_sent,
                                                                              .accepted = on_accepted,
-                                                                             .set_aside = on_set_aside,
+                                                                             .expired = settle_retry,
+                                                                             .refused = on_refused,
                                                                              .ctx = bridge});
         bridge->overlaps = has_overlap(bridge);
         /* A session shows whether the broker still has the retained messages that were pushed. */
@@ -225,8 +244,10 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
         bridge->push = tf_mqtt_push_new(&bridge->context, bridge->outflow, bridge->ledger);
         bridge->pull = tf_mqtt_pull_new(&bridge->context, bridge->ledger);
         bridge->aside = tf_mqtt_aside_new(&bridge->context, bridge->outflow);
+        bridge->resend = tf_mqtt_resend_new(&bridge->context, bridge->outflow);
     }
-    if (bridge->protocol == NULL || bridge->push == NULL || bridge->pull == NULL || bridge->aside == NULL) {
+    if (bridge->protocol == NULL || bridge->push == NULL || bridge->pull == NULL || bridge->aside == NULL ||
+        bridge->resend == NULL) {
         tf_mqtt_bridge_free(bridge);
         return NULL;
     }
@@ -251,6 +272,7 @@ void tf_mqtt_bridge_free(tf_mqtt_bridge *bridge)
         }
     }
     tf_mqtt_socket_free(bridge->socket);
+    tf_mqtt_resend_free(bridge->resend);
     tf_mqtt_aside_free(bridge->aside);
     tf_mqtt_pull_free(bridge->pull);
     tf_mqtt_push_free(bridge->push);
@@ -381,13 +403,23 @@ static void receive(tf_mqtt_bridge *bridge, tf_time now)
     }
 }
 
+/* While a shared store is down, the bridge loses its lease, and with it the progress that it could not save. */
+static uint64_t allowance_of(const tf_mqtt_bridge *bridge)
+{
+    const uint64_t unsaved = tf_mqtt_push_unsaved(bridge->push) + tf_mqtt_resend_unsaved(bridge->resend);
+    return tf_hub_is_shared(bridge->context.view.hub) ? tf_excess(TF_MQTT_UNSAVED_MAX, unsaved) : UINT64_MAX;
+}
+
 /* True: more may be sent at once. */
 static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 {
     int64_t wall_ms = tf_edge_wall_ms() - tf_hub_stepped(bridge->context.view.hub); /* as in the expiries */
     bool has_sent = false;
     tf_mqtt_socket_flush(bridge->socket, bridge->needed > 0);
-    while (tf_mqtt_socket_has_room(bridge->socket) && tf_mqtt_protocol_send(bridge->protocol, now, wall_ms)) {
+    uint64_t allowance = allowance_of(bridge);
+    while (allowance > 0 && tf_mqtt_socket_has_room(bridge->socket) &&
+           tf_mqtt_protocol_send(bridge->protocol, now, wall_ms)) {
+        allowance--;
         has_sent = true;
     }
     if (has_sent) {
@@ -471,7 +503,11 @@ static bool run_push(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
     tf_time values_at = bridge->overlaps ? tf_mqtt_ledger_replays_until(bridge->ledger) : 0;
     tf_mqtt_push_hold_values(bridge->push, bridge->is_online ? values_at : TF_NEVER);
     bool has_worked = tf_mqtt_aside_run(bridge->aside, now, deadline);
+    has_worked = tf_mqtt_resend_run(bridge->resend, now, bridge->is_online, deadline) || has_worked;
     has_worked = tf_mqtt_push_run(bridge->push, now, bridge->is_online, deadline) || has_worked;
+    if (tf_mqtt_outflow_waiting(bridge->outflow)->topics.count == 0) {
+        tf_mqtt_problem_clear(&bridge->message_refusal, &bridge->context, bridge->context.settings->uri);
+    }
     send_values_after_gap(bridge);
     if (bridge->is_online && tf_mqtt_ledger_unsent_rules(bridge->ledger) != 0 &&
         !tf_mqtt_push_owes_values(bridge->push)) {
@@ -528,11 +564,13 @@ void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, tf_time qos2_limi
     bridge->drain_by = tf_time_min(bridge->drain_by, now + (has_qos2 ? qos2_limit : DRAIN_LIMIT));
     tf_mqtt_protocol_drain(bridge->protocol, now, unsubscribes);
     tf_mqtt_push_drain(bridge->push);
+    tf_mqtt_resend_drain(bridge->resend);
 }
 
 bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge)
 {
-    bool is_busy = tf_mqtt_push_is_busy(bridge->push) || tf_mqtt_aside_is_busy(bridge->aside);
+    bool is_busy = tf_mqtt_push_is_busy(bridge->push) || tf_mqtt_aside_is_busy(bridge->aside) ||
+                   tf_mqtt_resend_is_busy(bridge->resend);
     return bridge->socket == NULL && (!is_busy || tf_edge_now() >= bridge->drain_by);
 }
 
@@ -546,7 +584,7 @@ bool tf_mqtt_bridge_is_online(const tf_mqtt_bridge *bridge)
 tf_mqtt_bridge_counters tf_mqtt_bridge_get_counters(const tf_mqtt_bridge *bridge)
 {
     const tf_mqtt_outflow_counts counts = tf_mqtt_outflow_get_counts(bridge->outflow);
-    return (tf_mqtt_bridge_counters){.refused_waiting = tf_mqtt_push_refused_backlog(bridge->push),
+    return (tf_mqtt_bridge_counters){.refused_waiting = tf_mqtt_resend_backlog(bridge->resend),
                                      .refused = tf_mqtt_aside_count(bridge->aside),
                                      .throttled = counts.throttled,
                                      .sessions_lost = bridge->sessions_lost,
@@ -565,6 +603,10 @@ void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *o
     tf_mqtt_push_report(bridge->push, out);
     out->counts[TF_BRIDGE_PUSH].lost += bridge->unconfirmed;
     tf_mqtt_aside_report(bridge->aside, out);
+    tf_mqtt_resend_report(bridge->resend, out);
+    if (bridge->is_online) {
+        tf_mqtt_problem_report(&bridge->message_refusal, bridge->context.settings->uri, out);
+    }
     tf_mqtt_pull_report(bridge->pull, out);
     tf_mqtt_problem_report(&bridge->filter_refusal, bridge->context.settings->uri, out);
 }

@@ -18,6 +18,8 @@ typedef struct tf_mqtt_bridge_context {
     const tf_mqtt_bridge_settings *settings;
 } tf_mqtt_bridge_context;
 
+/* Messages that may be sent beyond the saved positions in a shared store. Its next relay would repeat them. */
+#define TF_MQTT_UNSAVED_MAX 256u
 #define TF_MQTT_BRIDGE_PARTS_MAX (TF_MQTT_BRIDGE_FILTER_MAX + TF_MQTT_SHOWN_TOPIC_MAX + TF_META_MAX + 64)
 
 #define TF_MQTT_BRIDGE_LOG(context, level, event, ...)                                                                 \
@@ -34,7 +36,8 @@ bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_n
 /* Like tf_mqtt_message_read, for the event of a local channel. */
 const char *tf_mqtt_bridge_read(const tf_mqtt_routes *routes, size_t route, const tf_node_event *event,
                                 tf_mqtt_message_room *room, tf_mqtt_message *out);
-/* A message as a push rule sends it. Its topic and properties are written to `parts`. */
+/* A message as a push rule sends it. Its topic and properties are written to `parts`, and its source is
+ * left to the caller. */
 tf_mqtt_outgoing tf_mqtt_bridge_outgoing(const tf_mqtt_bridge_context *context, const tf_mqtt_bridge_rule *rule,
                                          const tf_mqtt_message *message, uint8_t parts[TF_MQTT_BRIDGE_PARTS_MAX]);
 

@@ -114,6 +114,7 @@ static bool take_id(tf_mqtt_outflow *outflow, flight *f)
 static void detach(tf_mqtt_outflow *outflow, flight *f)
 {
     if (f->place == TF_MQTT_SENT) {
+        f->queue->sent_count--;
         outflow->wire_count--;
         outflow->qos2_count -= f->qos == 2;
         outflow->wire_bytes -= f->packet_size;
@@ -144,7 +145,7 @@ static void end_stall(const flight *f)
         queue->stall = TF_MQTT_STALL_NONE;
         queue->stalled_on = NULL;
         queue->retry_at = 0;
-        queue->failures = queue->probes = queue->refused_probes = 0;
+        queue->failures = 0;
     }
 }
 
@@ -205,39 +206,41 @@ static void put_back(tf_mqtt_outflow *outflow, flight *f)
     wait_before(f, later != NULL ? &later->in_queue : &waiting->head);
 }
 
-bool tf_mqtt_flight_set_aside(tf_mqtt_outflow *outflow, flight *f, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause)
+/* A stand-in releases the QoS 2 id that the broker may hold. */
+bool tf_mqtt_flight_prepare_aside(tf_mqtt_outflow *outflow, flight *f)
 {
-    if (f->id != 0 && f->qos == 2) { /* a stand-in releases the id */
-        flight *stand_in = tf_alloc(outflow->mem, sizeof(*stand_in));
-        if (stand_in == NULL) {
-            return false;
-        }
-        *stand_in = (flight){
-            .queue = f->queue, .message.seq = f->message.seq, .order = f->order, .size = sizeof(*stand_in), .qos = 2};
-        wait_before(stand_in, &f->in_queue);
-        stand_in->id = f->id;
-        outflow->by_id[f->id] = stand_in;
-        f->id = 0;
-        drop(outflow, stand_in);
+    if (f->id == 0 || f->qos < 2) {
+        return true;
     }
-    end_stall(f);
-    detach(outflow, f);
-    release_id(outflow, f);
-    f->place = TF_MQTT_ASIDE;
-    tf_list_append(&f->queue->aside, &f->in_queue);
-    tf_list_append(&outflow->aside, &f->in_outflow);
-    outflow->aside_bytes += f->size;
-    settle_ahead(outflow, f->queue);
-    if (outflow->config.set_aside != NULL) {
-        outflow->config.set_aside(outflow->config.ctx, f->queue, &f->message, kind, cause);
+    flight *stand_in = tf_alloc(outflow->mem, sizeof(*stand_in));
+    if (stand_in == NULL) {
+        return false;
     }
+    *stand_in = (flight){
+        .queue = f->queue, .message.seq = f->message.seq, .order = f->order, .size = sizeof(*stand_in), .qos = 2};
+    wait_before(stand_in, &f->in_queue);
+    stand_in->id = f->id;
+    outflow->by_id[f->id] = stand_in;
+    f->id = 0;
+    drop(outflow, stand_in);
     return true;
 }
 
-void tf_mqtt_flight_decline(tf_mqtt_outflow *outflow, flight *f)
+void tf_mqtt_flight_move_aside(tf_mqtt_outflow *outflow, flight *f)
 {
-    f->queue->declined++;
-    drop(outflow, f);
+    tf_mqtt_queue *queue = f->queue;
+    if (f->is_counted || f->message.retry != TF_MQTT_RETRY_NONE) {
+        finish(outflow, f);
+    } else {
+        end_stall(f);
+        detach(outflow, f);
+        release_id(outflow, f);
+        f->place = TF_MQTT_ASIDE;
+        tf_list_append(&queue->aside, &f->in_queue);
+        tf_list_append(&outflow->aside, &f->in_outflow);
+        outflow->aside_bytes += f->size;
+    }
+    settle_ahead(outflow, queue);
 }
 
 const tf_mqtt_outgoing *tf_mqtt_outflow_next_aside(const tf_mqtt_outflow *outflow, const tf_mqtt_outgoing *after)
@@ -246,27 +249,22 @@ const tf_mqtt_outgoing *tf_mqtt_outflow_next_aside(const tf_mqtt_outflow *outflo
     return f == NULL ? NULL : &f->message;
 }
 
-void tf_mqtt_outflow_finish_aside(tf_mqtt_outflow *outflow)
+void tf_mqtt_outflow_finish_aside(tf_mqtt_outflow *outflow, uint64_t seq)
 {
-    finish(outflow, next_in(&outflow->aside, NULL));
-}
-
-void tf_mqtt_outflow_forgive(tf_mqtt_outflow *outflow)
-{
-    outflow->suspects.count = 0;
-    for (tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
-        queue->retry_at = 0;
-    }
+    flight *f = next_in(&outflow->aside, NULL);
+    tf_mqtt_waiting_note_stored(&outflow->waiting, &f->message, seq);
+    finish(outflow, f);
 }
 
 /* -- queues -------------------------------------------------------------------------------------------------------- */
 
-tf_mqtt_outflow *tf_mqtt_outflow_new(const tf_mem *mem)
+tf_mqtt_outflow *tf_mqtt_outflow_new(const tf_mem *mem, uint64_t hash_key)
 {
     tf_mqtt_outflow *outflow = tf_alloc(mem, sizeof(*outflow));
     if (outflow != NULL) {
         memset(outflow, 0, sizeof(*outflow));
         outflow->mem = mem;
+        tf_mqtt_waiting_init(&outflow->waiting, mem, hash_key);
         tf_list_init(&outflow->queues);
         tf_list_init(&outflow->wire);
         tf_list_init(&outflow->aside);
@@ -283,6 +281,11 @@ void tf_mqtt_outflow_configure(tf_mqtt_outflow *outflow, const tf_mqtt_outflow_c
 tf_mqtt_outflow_counts tf_mqtt_outflow_get_counts(const tf_mqtt_outflow *outflow)
 {
     return outflow->counts;
+}
+
+tf_mqtt_waiting *tf_mqtt_outflow_waiting(tf_mqtt_outflow *outflow)
+{
+    return &outflow->waiting;
 }
 
 const tf_mqtt_terms *tf_mqtt_outflow_terms(const tf_mqtt_outflow *outflow)
@@ -302,6 +305,7 @@ void tf_mqtt_outflow_free(tf_mqtt_outflow *outflow)
 {
     if (outflow != NULL) {
         free_spent(outflow);
+        tf_mqtt_waiting_free(&outflow->waiting);
         tf_free(outflow->mem, outflow, sizeof(*outflow));
     }
 }
@@ -333,8 +337,7 @@ bool tf_mqtt_queue_has_room(const tf_mqtt_queue *queue)
     if (queue->outflow->aside_bytes >= ASIDE_BYTES && !tf_list_is_empty(&queue->aside)) {
         return false;
     }
-    return queue->stall == TF_MQTT_STALL_NONE ? queue->waiting_bytes < QUEUE_BYTES
-                                              : tf_mqtt_refusal_reads_ahead(queue->outflow, queue);
+    return queue->stall == TF_MQTT_STALL_NONE && queue->waiting_bytes < QUEUE_BYTES;
 }
 
 tf_err tf_mqtt_queue_put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
@@ -353,7 +356,6 @@ tf_err tf_mqtt_queue_put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, const t
         queue->served = outflow->clock;
     }
     wait_before(f, &queue->waiting.head);
-    tf_mqtt_refusal_note_put(outflow, f);
     return TF_OK;
 }
 
@@ -364,6 +366,15 @@ bool tf_mqtt_queue_oldest(const tf_mqtt_queue *queue, uint64_t *seq)
         *seq = oldest->message.seq;
     }
     return oldest != NULL;
+}
+
+bool tf_mqtt_queue_first_unsent(const tf_mqtt_queue *queue, uint64_t *seq)
+{
+    const flight *first = first_waiting(queue);
+    if (first != NULL) {
+        *seq = first->message.seq;
+    }
+    return first != NULL;
 }
 
 void tf_mqtt_queue_discard(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, uint64_t seq)
@@ -415,16 +426,14 @@ void tf_mqtt_outflow_leave(tf_mqtt_outflow *outflow)
     outflow->qos0.confirmed = outflow->qos0.sent;
 }
 
-/* A trial or a probe. */
-static void give_up(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *blame)
+/* A trial that may have arrived must not be sent twice. */
+static void give_up(tf_mqtt_outflow *outflow, flight *f)
 {
     tf_mqtt_queue *queue = f->queue;
-    if (blame == NULL || !tf_mqtt_refusal_take_last_close(outflow, f, now, blame)) {
-        queue->delivered++;
-        outflow->counts.unconfirmed++;
-        finish(outflow, f);
-        settle_ahead(outflow, queue);
-    }
+    queue->delivered++;
+    outflow->counts.unconfirmed++;
+    finish(outflow, f);
+    settle_ahead(outflow, queue);
 }
 
 void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt_cause *blame)
@@ -439,16 +448,16 @@ void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_
     while (!tf_list_is_empty(&outflow->wire)) {
         flight *f = TF_CONTAINER(outflow->wire.head.prev, flight, in_outflow);
         put_back(outflow, f);
-        if (f->qos == 0 || (f->qos == 1 && f->message.qos == 0)) { /* it must not be sent twice */
-            give_up(outflow, f, now, is_throttled ? NULL : blame);
+        if (f->qos == 0 && f->message.retry == TF_MQTT_RETRY_NONE && (blame == NULL || is_throttled)) {
+            give_up(outflow, f);
         } else if (is_throttled && !f->is_released) {
             tf_mqtt_refusal_take(outflow, f, now, TF_MQTT_STALL_THROTTLED, blame);
         } else if (blame != NULL && !f->is_released) {
             tf_mqtt_refusal_take_close(outflow, f, now, blame);
         }
     }
-    tf_mqtt_refusal_note_disconnect(outflow, now, blame != NULL);
     if (blame != NULL) {
+        tf_mqtt_refusal_note_close(outflow);
         age_qos0(qos0, now);
         raise_to(&qos0->confirmed, qos0->aged);
     }
@@ -471,18 +480,22 @@ static uint64_t cost_of(const flight *f)
     return cost * (priority == TF_PRIORITY_LOW ? CLASS_WEIGHT : 1);
 }
 
-/* A queue that is stalled or slowed down has one message in flight, which nothing can then overtake. NULL: none is due. */
-static flight *candidate_of(const tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, tf_time now)
+/* A message follows its topic aside only when the older ones in flight have done so. */
+static tf_mqtt_turn turn_of(const tf_mqtt_outflow *outflow, const flight *f)
 {
-    bool is_stalled = queue->stall != TF_MQTT_STALL_NONE;
-    if ((is_stalled || tf_mqtt_pace_is_slowed(&outflow->pace, now)) && !tf_list_is_empty(&queue->sent)) {
+    const tf_mqtt_turn turn = f->is_released ? TF_MQTT_TURN_SEND : tf_mqtt_waiting_turn(&outflow->waiting, &f->message);
+    return turn == TF_MQTT_TURN_ASIDE && tf_mqtt_flight_is_ahead(f) ? TF_MQTT_TURN_LATER : turn;
+}
+
+/* A queue that is stalled or slowed down has one message in flight, which nothing can then overtake. NULL: none is due. */
+static flight *candidate_of(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue, tf_time now)
+{
+    const bool is_single = queue->stall != TF_MQTT_STALL_NONE || tf_mqtt_pace_is_slowed(&outflow->pace, now);
+    flight *f = first_waiting(queue);
+    if (f == NULL || now < queue->retry_at || (is_single && queue->sent_count > 0)) {
         return NULL;
     }
-    flight *probe = tf_mqtt_refusal_probe(queue);
-    if (probe != NULL || now < queue->retry_at) {
-        return probe;
-    }
-    return first_waiting(queue);
+    return turn_of(outflow, f) == TF_MQTT_TURN_LATER ? NULL : f;
 }
 
 /* QoS 2 resends go first, because the broker counts them against its Receive Maximum already. So does a message that was
@@ -507,32 +520,13 @@ static flight *choose(tf_mqtt_outflow *outflow, tf_time now)
     return best;
 }
 
-static bool is_probe(const flight *f)
-{
-    return f->queue->probes > 0 && f->queue->stalled_on != &f->message;
-}
-
-static void spend_probe(const flight *f)
-{
-    if (is_probe(f)) {
-        f->queue->probes--;
-        f->queue->refused_probes++; /* or else the stall is about to end */
-    }
-}
-
 static bool goes_alone(const tf_mqtt_outflow *outflow, const flight *f)
 {
-    if (f->closes >= TF_MQTT_CLOSES_TO_ISOLATE || f->message.retry == TF_MQTT_RETRY_DOUBTFUL) {
+    if (f->closes >= TF_MQTT_CLOSES_TO_ISOLATE || tf_mqtt_flight_is_risky_retry(outflow, f)) {
         return true;
     }
-    if (is_probe(f)) {
-        return f->queue->stall == TF_MQTT_STALL_CLOSES;
-    }
-    if (f->qos == 0 && f->message.then_clears) {
-        return true;
-    }
-    return f->qos == 0 && outflow->config.sets_aside &&
-           tf_mqtt_suspects_is_unusual(&outflow->suspects, &f->message, outflow->terms.version);
+    return f->qos == 0 && (f->message.retry == TF_MQTT_RETRY_DOUBTFUL ||
+                           (outflow->config.sets_aside && tf_mqtt_refusal_is_likely(outflow, f)));
 }
 
 /* Only version 5 can report a quota. */
@@ -573,10 +567,9 @@ static bool may_send(const tf_mqtt_outflow *outflow, const flight *f, tf_time no
     return bytes_in_flight(outflow) < window && (f->qos == 0 || outflow->wire_count < outflow->terms.max_in_flight);
 }
 
-/* A probe or a doubtful retry needs an ack. */
 static void choose_qos(const tf_mqtt_outflow *outflow, flight *f)
 {
-    const bool needs_ack = is_probe(f) || f->message.retry == TF_MQTT_RETRY_DOUBTFUL;
+    const bool needs_ack = f->message.retry == TF_MQTT_RETRY_DOUBTFUL;
     uint8_t wanted = f->message.qos == 0 && needs_ack ? 1 : f->message.qos;
     if (f->id == 0) {
         f->qos = wanted < outflow->terms.max_qos ? wanted : outflow->terms.max_qos;
@@ -586,7 +579,7 @@ static void choose_qos(const tf_mqtt_outflow *outflow, flight *f)
 static void check_retain(const tf_mqtt_outflow *outflow, flight *f)
 {
     if (f->message.retain && outflow->config.is_overtaken != NULL) {
-        f->message.retain = !outflow->config.is_overtaken(outflow->config.ctx, f->queue, &f->message);
+        f->message.retain = !outflow->config.is_overtaken(outflow->config.ctx, &f->message);
     }
 }
 
@@ -608,11 +601,12 @@ static tf_mqtt_packet packet_of(tf_mqtt_outflow *outflow, const flight *f, int64
                             .properties_after = tf_slice_of(outflow->expiry, tf_wr_len(&w))};
 }
 
-/* The first message of the list that is older than `f` and has its topic. `is_sorted`: the list ascends. NULL: none. */
+/* The first message of the list that is older than `f`, has its topic, and is not released. `is_sorted`: the list
+ * ascends. NULL: none. */
 static flight *older_of_topic(const tf_list *list, const flight *f, bool is_sorted)
 {
     for (flight *other = NULL; (other = tf_mqtt_flight_next(list, other)) != NULL;) {
-        if (other->order < f->order && tf_slice_eq(other->message.topic, f->message.topic)) {
+        if (other->order < f->order && !other->is_released && tf_slice_eq(other->message.topic, f->message.topic)) {
             return other;
         }
         if (is_sorted && other->order >= f->order) {
@@ -641,14 +635,16 @@ static void keep_ahead(tf_mqtt_outflow *outflow, flight *f)
     queue->ahead_bytes += f->size;
 }
 
-static void turn_into_clearing(tf_mqtt_outflow *outflow, flight *f)
+static void count_delivery(tf_mqtt_outflow *outflow, flight *f)
 {
-    put_back(outflow, f);
-    release_id(outflow, f);
-    f->message.then_clears = false;
-    f->message.expires_ms = 0;
-    f->message.properties.len = 0;
-    f->message.payload.len = 0;
+    if (!f->is_counted) {
+        f->is_counted = true;
+        f->queue->delivered++;
+        tf_mqtt_waiting_note_accepted(&outflow->waiting, &f->message);
+    }
+    if (outflow->config.accepted != NULL) {
+        outflow->config.accepted(outflow->config.ctx, &f->message);
+    }
 }
 
 /* If it comes late, the newer messages of its topic follow once more, so that the topic ends on its newest. QoS 1 allows
@@ -656,13 +652,9 @@ static void turn_into_clearing(tf_mqtt_outflow *outflow, flight *f)
 static void take_acceptance(tf_mqtt_outflow *outflow, flight *f, tf_time now)
 {
     tf_mqtt_queue *queue = f->queue;
-    queue->delivered += !f->is_counted;
-    f->is_counted = true;
     end_stall(f);
     tf_mqtt_refusal_note_accepted(outflow, f, now);
-    if (outflow->config.accepted != NULL) {
-        outflow->config.accepted(outflow->config.ctx, queue, &f->message);
-    }
+    count_delivery(outflow, f);
     for (flight *later = tf_mqtt_flight_next(&queue->ahead, NULL), *next = NULL; later != NULL; later = next) {
         next = tf_mqtt_flight_next(&queue->ahead, later);
         if (later->order > f->order && later->sent_as < f->sent_as &&
@@ -670,9 +662,7 @@ static void take_acceptance(tf_mqtt_outflow *outflow, flight *f, tf_time now)
             put_back(outflow, later);
         }
     }
-    if (f->message.then_clears && outflow->terms.has_retain) {
-        turn_into_clearing(outflow, f);
-    } else if (f->qos == 1 && f->message.qos > 0 && tf_mqtt_flight_is_ahead(f)) {
+    if (f->qos == 1 && f->message.qos > 0 && tf_mqtt_flight_is_ahead(f)) {
         keep_ahead(outflow, f);
     } else {
         finish(outflow, f);
@@ -697,7 +687,6 @@ static void launch_unacked(tf_mqtt_outflow *outflow, flight *f, tf_time now)
 {
     tf_mqtt_qos0 *qos0 = &outflow->qos0;
     end_stall(f);
-    f->queue->delivered++;
     age_qos0(qos0, now);
     qos0->sent++;
     qos0->sent_at = now;
@@ -706,9 +695,7 @@ static void launch_unacked(tf_mqtt_outflow *outflow, flight *f, tf_time now)
     if (outflow->terms.max_qos == 0) { /* no better evidence will come */
         tf_mqtt_refusal_note_accepted(outflow, f, now);
     }
-    if (outflow->config.accepted != NULL) {
-        outflow->config.accepted(outflow->config.ctx, f->queue, &f->message);
-    }
+    count_delivery(outflow, f);
     settle_ahead(outflow, f->queue);
 }
 
@@ -716,7 +703,7 @@ static void launch(tf_mqtt_outflow *outflow, flight *f, tf_time now)
 {
     tf_mqtt_queue *queue = f->queue;
     bool is_alone = goes_alone(outflow, f);
-    spend_probe(f);
+    queue->launched++;
     if (is_alone && f->closes < TF_MQTT_CLOSES_TO_ISOLATE) {
         f->closes = TF_MQTT_CLOSES_TO_ISOLATE;
     }
@@ -736,6 +723,7 @@ static void launch(tf_mqtt_outflow *outflow, flight *f, tf_time now)
     f->qos0_before = outflow->qos0.sent;
     tf_list_append(&queue->sent, &f->in_queue);
     tf_list_append(&outflow->wire, &f->in_outflow);
+    queue->sent_count++;
     outflow->wire_count++;
     outflow->qos2_count += f->qos == 2;
     outflow->wire_bytes += f->packet_size;
@@ -745,7 +733,13 @@ static void launch(tf_mqtt_outflow *outflow, flight *f, tf_time now)
 static void expire(tf_mqtt_outflow *outflow, flight *f)
 {
     tf_mqtt_queue *queue = f->queue;
-    queue->expired += !f->is_counted;
+    if (!f->is_counted) {
+        queue->expired++;
+        tf_mqtt_waiting_note_expired(&outflow->waiting, &f->message);
+    }
+    if (outflow->config.expired != NULL) {
+        outflow->config.expired(outflow->config.ctx, &f->message);
+    }
     drop(outflow, f);
     settle_ahead(outflow, queue);
 }
@@ -758,7 +752,11 @@ bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms
             expire(outflow, f);
             continue;
         }
-        if (!tf_mqtt_refusal_screen(outflow, f, now)) {
+        check_retain(outflow, f);
+        if (turn_of(outflow, f) == TF_MQTT_TURN_ASIDE) {
+            if (!tf_mqtt_refusal_follow(outflow, f)) {
+                return false;
+            }
             continue;
         }
         choose_qos(outflow, f);
@@ -766,11 +764,9 @@ bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms
         if (outflow->awaits_qos0 || !may_send(outflow, f, now)) {
             return false;
         }
-        check_retain(outflow, f);
         *out = packet_of(outflow, f, wall_ms);
         f->packet_size = tf_mqtt_packet_size(out, outflow->terms.version);
         if (f->packet_size > outflow->terms.max_packet) {
-            spend_probe(f);
             tf_mqtt_refusal_take(outflow, f, now, TF_MQTT_STALL_TOO_LARGE,
                                  &(tf_mqtt_cause){.reason = TF_MQTT_PACKET_TOO_LARGE});
             continue;
@@ -838,7 +834,6 @@ bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt
         return false;
     }
     if (packet->type == TF_MQTT_PUBREC) {
-        tf_mqtt_pace_accepted(&outflow->pace); /* its PUBCOMP comes even if the broker refuses everything by then */
         f->is_released = true;
         return true;
     }
@@ -862,6 +857,11 @@ tf_time tf_mqtt_outflow_waiting_since(const tf_mqtt_outflow *outflow)
 {
     const flight *first = first_on_wire(outflow);
     return first != NULL ? first->sent_at : TF_NEVER;
+}
+
+bool tf_mqtt_outflow_has_open_qos2(const tf_mqtt_outflow *outflow)
+{
+    return outflow->qos2_count > 0;
 }
 
 bool tf_mqtt_outflow_is_in_flight(const tf_mqtt_outflow *outflow, const tf_mqtt_packet *publish)

@@ -5,7 +5,7 @@
 #ifndef TF_NODE_MQTT_BRIDGE_OUTFLOW_H
 #define TF_NODE_MQTT_BRIDGE_OUTFLOW_H
 
-#include "node/base/list.h"
+#include "node/mqtt/bridge/waiting.h"
 #include "node/mqtt/codec/packet.h"
 
 #define TF_MQTT_OUTFLOW_QOS2_IDS 64u /* QoS 2 uses the ids from 1 to this */
@@ -13,27 +13,6 @@
 #define TF_MQTT_DETAIL_MAX 80u
 
 typedef struct tf_mqtt_outflow tf_mqtt_outflow;
-
-/* A retry is a message that was set aside, and the only one in its queue. It never stalls, and is not set aside again. */
-typedef enum tf_mqtt_retry {
-    TF_MQTT_RETRY_NONE,
-    TF_MQTT_RETRY_LIKELY,  /* the broker has just taken one like it. If it fails, it becomes doubtful */
-    TF_MQTT_RETRY_DOUBTFUL /* it goes alone. If it fails, it leaves its queue, which counts it as `declined` */
-} tf_mqtt_retry;
-
-typedef struct tf_mqtt_outgoing {
-    uint64_t seq;
-    size_t prefix_len;  /* the part of the topic that the push rule has added */
-    int64_t expires_ms; /* 0: never */
-    tf_mqtt_retry retry;
-    uint8_t qos;
-    bool retain;
-    bool is_outdated; /* for the owner: it has lost its retain flag, because the broker has a newer value */
-    bool then_clears; /* once it is accepted, an empty retained message follows under the same seq */
-    tf_slice topic;
-    tf_slice properties;
-    tf_slice payload;
-} tf_mqtt_outgoing;
 
 typedef enum tf_mqtt_stall_kind {
     TF_MQTT_STALL_NONE,
@@ -60,7 +39,7 @@ typedef struct tf_mqtt_queue {
     tf_list ahead; /* accepted before an earlier message, so they may have to be repeated after it */
     tf_list aside;
     size_t ahead_bytes;
-    uint64_t accepted_order; /* of the latest message that was accepted */
+    size_t sent_count;
     size_t waiting_bytes;
     uint64_t served; /* weighted bytes; the queue that has had the fewest goes next */
     tf_mqtt_stall_kind stall;
@@ -70,13 +49,10 @@ typedef struct tf_mqtt_queue {
     tf_time stalled_at; /* the first of the failures */
     tf_time failed_at;  /* the last */
     unsigned failures;
-    unsigned probes; /* that may be sent before the next retry */
-    unsigned refused_probes;
-    bool has_failed_here; /* on the present connection */
-    uint64_t delivered;   /* this and the next three count messages; the owner may reset them */
+    uint64_t launched; /* this and the next three count messages; the owner may lower them */
+    uint64_t delivered;
     uint64_t expired;
     uint64_t discarded;
-    uint64_t declined;
 } tf_mqtt_queue;
 
 /* What holds for one connection. */
@@ -95,12 +71,13 @@ typedef struct tf_mqtt_terms {
 typedef struct tf_mqtt_outflow_config {
     uint32_t rate;   /* messages a second; 0: no limit */
     bool sets_aside; /* otherwise a refused message stalls its queue for good */
-    /* Of a retained message that is about to be sent. True: it loses its retain flag. */
-    bool (*is_overtaken)(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
+    /* Of a retained message that is about to be sent or set aside. True: it loses its retain flag. */
+    bool (*is_overtaken)(void *ctx, const tf_mqtt_outgoing *message);
     void (*sent)(void *ctx, const tf_mqtt_packet *publish);
-    void (*accepted)(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
-    void (*set_aside)(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind,
-                      const tf_mqtt_cause *cause);
+    void (*accepted)(void *ctx, const tf_mqtt_outgoing *message);
+    void (*expired)(void *ctx, const tf_mqtt_outgoing *message);
+    /* The message is set aside, or stays aside. It is not called for those that follow it, or for the same refusal again. */
+    void (*refused)(void *ctx, const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause);
     void *ctx;
 } tf_mqtt_outflow_config;
 
@@ -115,12 +92,13 @@ typedef struct tf_mqtt_outflow_counts {
 tf_mqtt_cause tf_mqtt_cause_of(const tf_mqtt_packet *packet);
 
 /* NULL: out of memory. */
-tf_mqtt_outflow *tf_mqtt_outflow_new(const tf_mem *mem);
+tf_mqtt_outflow *tf_mqtt_outflow_new(const tf_mem *mem, uint64_t hash_key);
 /* Remove its queues first. NULL is fine. */
 void tf_mqtt_outflow_free(tf_mqtt_outflow *outflow);
 /* Before the first connection. Without it there is no rate, and nothing is set aside. */
 void tf_mqtt_outflow_configure(tf_mqtt_outflow *outflow, const tf_mqtt_outflow_config *config);
 tf_mqtt_outflow_counts tf_mqtt_outflow_get_counts(const tf_mqtt_outflow *outflow);
+tf_mqtt_waiting *tf_mqtt_outflow_waiting(tf_mqtt_outflow *outflow);
 /* Of the current or last connection. */
 const tf_mqtt_terms *tf_mqtt_outflow_terms(const tf_mqtt_outflow *outflow);
 
@@ -128,19 +106,18 @@ void tf_mqtt_queue_add(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue);
 /* Unless the queue is empty, the outflow must not be used again. */
 void tf_mqtt_queue_remove(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue);
 bool tf_mqtt_queue_has_room(const tf_mqtt_queue *queue);
-/* Copies a message, whose seq is not below those in the queue. TF_ERR_NOMEM. */
+/* Copies a message. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_queue_put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
-/* The lowest seq that is not finished. False: the queue is empty. */
+/* The seq of the oldest message that is not finished, or that waits to be sent. False: there is none. */
 bool tf_mqtt_queue_oldest(const tf_mqtt_queue *queue, uint64_t *seq);
+bool tf_mqtt_queue_first_unsent(const tf_mqtt_queue *queue, uint64_t *seq);
 /* Gives up the messages below `seq` that are not in flight. */
 void tf_mqtt_queue_discard(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, uint64_t seq);
 
 /* Iterates over the messages that were set aside, oldest first; start with NULL. Each holds back its queue's oldest seq. */
 const tf_mqtt_outgoing *tf_mqtt_outflow_next_aside(const tf_mqtt_outflow *outflow, const tf_mqtt_outgoing *after);
-/* The owner has stored the first of them. */
-void tf_mqtt_outflow_finish_aside(tf_mqtt_outflow *outflow);
-/* The broker's rules may have changed, so every topic gets a new chance. */
-void tf_mqtt_outflow_forgive(tf_mqtt_outflow *outflow);
+/* The owner has stored the first of them as `seq`. 0: it cannot. */
+void tf_mqtt_outflow_finish_aside(tf_mqtt_outflow *outflow, uint64_t seq);
 
 void tf_mqtt_outflow_connect(tf_mqtt_outflow *outflow, const tf_mqtt_terms *terms);
 /* `blame` is NULL, unless a message in flight may have made the broker end the connection. */
@@ -158,6 +135,7 @@ tf_time tf_mqtt_outflow_deadline(const tf_mqtt_outflow *outflow, tf_time now);
 
 /* When the oldest message in flight was sent. TF_NEVER: there is none. */
 tf_time tf_mqtt_outflow_waiting_since(const tf_mqtt_outflow *outflow);
+bool tf_mqtt_outflow_has_open_qos2(const tf_mqtt_outflow *outflow);
 /* True if a message with this topic and payload waits for its ack. */
 bool tf_mqtt_outflow_is_in_flight(const tf_mqtt_outflow *outflow, const tf_mqtt_packet *publish);
 /* The size of the largest message that may still be on its way. */

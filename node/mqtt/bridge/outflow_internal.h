@@ -2,8 +2,8 @@
 #ifndef TF_NODE_MQTT_BRIDGE_OUTFLOW_INTERNAL_H
 #define TF_NODE_MQTT_BRIDGE_OUTFLOW_INTERNAL_H
 
+#include "node/mqtt/bridge/outflow.h"
 #include "node/mqtt/bridge/pace.h"
-#include "node/mqtt/bridge/suspects.h"
 
 #define TF_MQTT_CLOSES_TO_ISOLATE 2u
 
@@ -20,13 +20,9 @@ typedef struct tf_mqtt_flight {
     size_t size;
     size_t packet_size;
     tf_time sent_at;
-    tf_time excused_until;    /* closes are blamed on the link until then; 0: none was */
-    uint64_t sent_as;         /* its place among the launches */
-    uint64_t qos0_before;     /* the outflow's count when it was sent */
-    uint64_t accepted_before; /* this and the next: the outflow's counts at an earlier refusal */
-    uint64_t throttles_before;
-    unsigned refusals;
-    unsigned own_refusals; /* without the closes that it has shared with others */
+    tf_time excused_until; /* closes are blamed on the link until then; 0: none was */
+    uint64_t sent_as;      /* its place among the launches */
+    uint64_t qos0_before;  /* the outflow's count when it was sent */
     unsigned closes;       /* connections that ended while it was in flight */
     uint16_t id;           /* 0: none */
     uint8_t qos;           /* as it was sent under that id */
@@ -50,13 +46,21 @@ typedef struct tf_mqtt_qos0 {
     size_t pinged_bytes;
 } tf_mqtt_qos0;
 
+typedef struct tf_mqtt_shape {
+    size_t levels;
+    size_t topic_len;
+    size_t size;
+    bool retain;
+} tf_mqtt_shape;
+
 struct tf_mqtt_outflow {
     const tf_mem *mem;
     tf_mqtt_outflow_config config;
     tf_mqtt_terms terms;
     tf_mqtt_outflow_counts counts;
     tf_mqtt_pace pace;
-    tf_mqtt_suspects suspects;
+    tf_mqtt_waiting waiting;
+    tf_mqtt_shape accepted; /* the largest dimensions that the broker has taken */
     tf_mqtt_qos0 qos0;
     tf_list queues;
     tf_list wire;  /* flights, in the order of sending */
@@ -71,7 +75,7 @@ struct tf_mqtt_outflow {
     uint64_t clock;      /* `served` of the queue that sent last */
     uint64_t last_order; /* of all queues */
     uint64_t launches;
-    tf_time hurries_until; /* a message was set aside a moment ago */
+    unsigned searches; /* since the broker last took a message */
     bool is_searching;
     bool has_just_refused;   /* the last answer on this connection was a refusal */
     bool closes_at_refusals; /* as Mosquitto 2.0.11 does without a queue limit */
@@ -96,35 +100,32 @@ static inline tf_mqtt_queue *tf_mqtt_queue_next(const tf_mqtt_outflow *outflow, 
     return at == &outflow->queues.head ? NULL : TF_CONTAINER(at, tf_mqtt_queue, in_outflow);
 }
 
+static inline bool tf_mqtt_flight_is_risky_retry(const tf_mqtt_outflow *outflow, const tf_mqtt_flight *f)
+{
+    return f->message.retry == TF_MQTT_RETRY_DOUBTFUL && (f->message.may_close || outflow->closes_at_refusals);
+}
+
 /* -- outflow.c ----------------------------------------------------------------------------------------------------- */
 
-/* Moves a waiting flight to the messages that the owner has to store. False: out of memory. */
-bool tf_mqtt_flight_set_aside(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_mqtt_stall_kind kind,
-                              const tf_mqtt_cause *cause);
-/* Gives up a waiting retry. */
-void tf_mqtt_flight_decline(tf_mqtt_outflow *outflow, tf_mqtt_flight *f);
+/* These two take a waiting flight. False: out of memory. The second hands it to the owner, unless it is stored already. */
+bool tf_mqtt_flight_prepare_aside(tf_mqtt_outflow *outflow, tf_mqtt_flight *f);
+void tf_mqtt_flight_move_aside(tf_mqtt_outflow *outflow, tf_mqtt_flight *f);
 /* True if an older message of its topic still awaits the broker's acceptance. */
 bool tf_mqtt_flight_is_ahead(const tf_mqtt_flight *f);
 
 /* -- outflow_refusal.c --------------------------------------------------------------------------------------------- */
 
-/* These five take a waiting flight, which they may set aside. The broker has refused it. */
+/* These three take a waiting flight, which they may set aside. The broker has refused it. */
 void tf_mqtt_refusal_take(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now, tf_mqtt_stall_kind kind,
                           const tf_mqtt_cause *cause);
-/* The broker has ended the connection while it was in flight. */
+/* The broker may have ended the connection while it was in flight. */
 void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now, const tf_mqtt_cause *cause);
-/* The same for one that cannot be sent again. False: it was not set aside. */
-bool tf_mqtt_refusal_take_last_close(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now,
-                                     const tf_mqtt_cause *cause);
-/* It is next to be sent. False: it was set aside instead. */
-bool tf_mqtt_refusal_screen(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now);
-/* It is new in its queue. */
-void tf_mqtt_refusal_note_put(const tf_mqtt_outflow *outflow, const tf_mqtt_flight *f);
+/* An older message of its topic is aside. False: out of memory. */
+bool tf_mqtt_refusal_follow(tf_mqtt_outflow *outflow, tf_mqtt_flight *f);
+/* The broker may have ended the connection, and its flights wait again. */
+void tf_mqtt_refusal_note_close(tf_mqtt_outflow *outflow);
 void tf_mqtt_refusal_note_accepted(tf_mqtt_outflow *outflow, const tf_mqtt_flight *f, tf_time now);
-/* The connection has ended, and its flights wait again. `is_by_broker`: the broker may have closed it. */
-void tf_mqtt_refusal_note_disconnect(tf_mqtt_outflow *outflow, tf_time now, bool is_by_broker);
-/* The message that a stalled queue sends ahead, to learn whether the broker takes others. NULL: none is due. */
-tf_mqtt_flight *tf_mqtt_refusal_probe(tf_mqtt_queue *queue);
-bool tf_mqtt_refusal_reads_ahead(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue);
+/* True if it exceeds a limit that brokers commonly have and cannot announce, and no such message was accepted yet. */
+bool tf_mqtt_refusal_is_likely(const tf_mqtt_outflow *outflow, const tf_mqtt_flight *f);
 
 #endif

@@ -1,5 +1,7 @@
 #include "node/mqtt/bridge/problem.h"
 
+#include <inttypes.h>
+
 #include "node/rpc/bridge_report.h"
 
 _Static_assert(TF_WHY_MAX == TF_BRIDGE_REASON_MAX + 1, "a reason has the size of a why");
@@ -41,9 +43,13 @@ static const char *const stalls[][2] = {
     [TF_MQTT_STALL_CLOSES] = {"disconnects", "the connection ends each time it is sent"},
     [TF_MQTT_STALL_THROTTLED] = {"refused", "the broker refuses it"}};
 
-const char *tf_mqtt_stall_code(tf_mqtt_stall_kind kind)
+void tf_mqtt_problem_set_refusal(tf_mqtt_problem *problem, const tf_mqtt_bridge_context *context, const char *source,
+                                 const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause)
 {
-    return stalls[kind][0];
+    char reason[TF_WHY_MAX];
+    (void)tf_why(reason, "seq %" PRIu64 ", topic %s: %s", message->seq, tf_quote(message->topic).text, stalls[kind][1]);
+    tf_mqtt_cause_append(cause, reason);
+    tf_mqtt_problem_set(problem, context, source, tf_slice_str(stalls[kind][0]), reason);
 }
 
 const char *tf_mqtt_stall_text(tf_mqtt_stall_kind kind)

@@ -37,7 +37,6 @@ typedef struct connection {
     bool has_declined;
     bool is_recalling; /* the connection ends once no ack is due */
     bool is_sweeping;
-    uint64_t open_qos2; /* the bridge's unfinished exchanges, a bit for each packet id */
     bool is_persistent;
     bool has_bridge_flag;
     tf_time ping_every;
@@ -492,12 +491,6 @@ static bool wants_ping(const tf_mqtt_protocol *p)
     return p->c.pings == 0 && tf_mqtt_outflow_wants_ping(p->config.outflow);
 }
 
-static uint64_t qos2_bit(uint16_t id)
-{
-    _Static_assert(TF_MQTT_OUTFLOW_QOS2_IDS <= 64, "each id has a bit");
-    return id >= 1 && id <= TF_MQTT_OUTFLOW_QOS2_IDS ? (uint64_t)1 << (id - 1) : 0;
-}
-
 bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms)
 {
     tf_mqtt_packet packet;
@@ -505,7 +498,6 @@ bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms)
         return false;
     }
     if (!wants_ping(p) && tf_mqtt_outflow_next(p->config.outflow, now, wall_ms, &packet)) {
-        p->c.open_qos2 |= qos2_bit(packet.id);
         put(p, &packet);
         return true;
     }
@@ -557,8 +549,8 @@ uint64_t tf_mqtt_protocol_unsettled(const tf_mqtt_protocol *p)
 /* False: input pauses. */
 static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, const char *fault)
 {
-    if ((p->is_draining || p->c.is_recalling) &&
-        publish->qos > 0) { /* the broker sends it again on the next connection */
+    const bool is_ending = p->is_draining || p->c.is_recalling;
+    if (is_ending && publish->qos > 0) { /* the broker sends it again on the next connection */
         return true;
     }
     if (!tf_mqtt_intake_has_room(&p->intake)) {
@@ -578,9 +570,6 @@ static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, con
 
 static void take_ack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *packet)
 {
-    if (packet->type == TF_MQTT_PUBCOMP || packet->reason >= TF_MQTT_UNSPECIFIED_ERROR) {
-        p->c.open_qos2 &= ~qos2_bit(packet->id);
-    }
     if (p->c.is_sweeping && packet->type == TF_MQTT_PUBCOMP && packet->id == TF_MQTT_OUTFLOW_QOS2_IDS) {
         finish_sweep(p);
     } else if (tf_mqtt_outflow_answer(p->config.outflow, now, packet)) {
@@ -709,7 +698,7 @@ void tf_mqtt_protocol_drain(tf_mqtt_protocol *p, tf_time now, bool unsubscribes)
 
 bool tf_mqtt_protocol_has_open_qos2(const tf_mqtt_protocol *p)
 {
-    return is_connected(p) && (p->c.open_qos2 != 0 || p->intake.unreleased > 0);
+    return is_connected(p) && (tf_mqtt_outflow_has_open_qos2(p->config.outflow) || p->intake.unreleased > 0);
 }
 
 bool tf_mqtt_protocol_is_idle(const tf_mqtt_protocol *p)

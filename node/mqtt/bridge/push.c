@@ -1,16 +1,15 @@
 #include "node/mqtt/bridge/push.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "node/base/copy_id.h"
 #include "node/base/follower.h"
 #include "node/hub/hub_defer.h"
 #include "node/hub/hub_room.h"
+#include "node/hub/hub_table.h"
 #include "node/hub/lazy_cursor.h"
 #include "node/hub/readers.h"
 #include "node/mqtt/bridge/problem.h"
-#include "node/mqtt/bridge/resend.h"
 #include "node/mqtt/bridge/values.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/mqtt/topics/eras.h"
@@ -20,7 +19,9 @@
 
 #define RELOAD_AFTER (2 * TF_SECOND)         /* when there was no memory for a lane */
 #define CONFIRM_AFTER (3 * TF_HUB_DEFER_MAX) /* under steady traffic, another commit has taken the cursor along */
+#define CONFIRM_BUSY_AFTER (10 * TF_MS)      /* a commit for each ack would slow down a backlog */
 #define STALL_CHECK_EVERY TF_SECOND
+#define SAVE_AGAIN_AFTER TF_SECOND
 #define VALUES_POLL (100 * TF_MS)        /* nothing announces that the listener has caught up */
 #define QUOTA_IS_A_STALL (2 * TF_SECOND) /* a quota by the second has been renewed by then */
 #define VALUES_QUEUED ((size_t)16 << 10) /* half of a queue's room, so that new messages still get in */
@@ -43,7 +44,6 @@ typedef struct lane {
     bool keeps_unread;
     bool lacks_section; /* the rules can match only under earlier [topic] sections */
     bool skips_history; /* until it has subscribed, or found the channel missing */
-    bool is_aside;      /* it is the channel of refused messages: it has no route, and `resend` fills its queue */
     bool needs_values;  /* a search for its retained messages has to start */
     size_t route;
     uint64_t gap_end;       /* of a gap that the cursor has yet to pass; 0: none */
@@ -59,6 +59,7 @@ typedef struct lane {
     tf_mqtt_queue queue;
     tf_time retry_at;
     tf_time confirm_at; /* TF_NEVER: the cursor is up to date */
+    tf_time save_at;
     tf_follower progress;
     tf_mqtt_problem at_broker;
     tf_mqtt_problem at_store;
@@ -69,7 +70,6 @@ struct tf_mqtt_push {
     const tf_mqtt_bridge_context *context;
     tf_mqtt_outflow *outflow;
     tf_mqtt_ledger *ledger;
-    tf_mqtt_resend *resend;
     tf_list lanes;
     tf_list ready; /* unused, because each run looks at every lane */
     uint64_t scanned;
@@ -102,12 +102,6 @@ static bool is_empty(const lane *l)
     return !tf_mqtt_queue_oldest(&l->queue, &seq);
 }
 
-/* It then reads no further. */
-static bool is_retrying(const tf_mqtt_push *push, const lane *l)
-{
-    return l->is_aside && tf_mqtt_resend_is_retrying(push->resend);
-}
-
 static bool is_missing(const lane *l)
 {
     return l->state == LANE_CLOSED && l->retry_at == TF_NEVER;
@@ -123,7 +117,7 @@ static bool predates_removal(const lane *l, uint64_t seq)
  * if it would otherwise be deleted unreported. */
 static bool is_obsolete(const tf_mqtt_push *push, const lane *l)
 {
-    if (l->has_rule || l->is_aside) {
+    if (l->has_rule) {
         return false;
     }
     const bool has_room = tf_hub_shortage_reason(push->context->view.hub)[0] == '\0';
@@ -141,7 +135,7 @@ static tf_err find_source(const tf_mqtt_push *push, const lane *l, tf_store_chan
 static bool can_send(const tf_carrier *carrier)
 {
     const lane *l = TF_CONST_CONTAINER(carrier, lane, carrier);
-    return l->push->is_online && l->is_wanted && !l->is_aside && l->queue.stall == TF_MQTT_STALL_NONE;
+    return l->push->is_online && l->is_wanted && l->queue.stall == TF_MQTT_STALL_NONE;
 }
 
 static bool carries(const tf_carrier *carrier, const tf_activity *activity)
@@ -165,7 +159,6 @@ static void restart_values(lane *l)
 static void close_lane(tf_mqtt_push *push, lane *l)
 {
     restart_values(l);
-    tf_mqtt_resend_close(push->resend, l->local);
     tf_local_free(l->local);
     tf_list_remove(&l->cursor.in_hub);
     tf_list_remove(&l->inbox.in_ready);
@@ -198,42 +191,6 @@ static void fail_here(const tf_mqtt_push *push, lane *l, tf_time now, tf_err err
     fail(push, l, now, tf_slice_str("unavailable"), tf_slice_str(tf_err_text(err)));
 }
 
-/* The channel was replaced, or has begun another epoch. */
-static void forget_seqs(tf_mqtt_push *push, lane *l, uint64_t next)
-{
-    l->gap_end = l->trimmed_to = 0;
-    if (l->is_aside) {
-        tf_mqtt_resend_reset(push->resend, next);
-    }
-}
-
-static bool has_section(const tf_config *config, tf_slice cursor)
-{
-    bool found = false;
-    for (size_t i = 0; !found && i < config->bridge_count; i++) {
-        found = tf_cursor_is_of_section(cursor, tf_slice_str(config->bridges[i].name));
-    }
-    return found;
-}
-
-/* A renamed section has no cursor yet, so no gap shows what was deleted beyond the cursor of its former name. */
-static uint64_t missed_by_predecessor(const tf_mqtt_push *push, const tf_store_channel *source)
-{
-    const tf_store *store = push->context->view.store;
-    tf_store_cursor cursor;
-    uint64_t next = 0;
-    for (size_t at = tf_store_seek_cursors(store, source->number, &tf_broker_push_owner);
-         tf_store_next_cursor_of(store, source->number, &tf_broker_push_owner, &at, &cursor);) {
-        if (tf_slice_eq(cursor.name, tf_slice_str(push->cursor_name))) {
-            return 0;
-        }
-        if (cursor.epoch == source->epoch && !has_section(push->context->host->config, cursor.name)) {
-            next = tf_max(next, cursor.next);
-        }
-    }
-    return next != 0 ? tf_excess(source->first, next) : 0;
-}
-
 /* With start = new it creates a missing channel, so that a cursor marks the start for the next run too. */
 static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
 {
@@ -255,14 +212,12 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
     if (err == TF_OK) {
         if (l->number != stored.number) {
             l->progress = (tf_follower){0};
-            forget_seqs(push, l, 0);
-            l->queue.discarded += l->skips_history ? 0 : missed_by_predecessor(push, &stored);
+            l->gap_end = l->trimmed_to = 0;
         }
         l->number = stored.number;
         err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_broker_push_owner, !creates, &l->local);
     }
     if (err == TF_OK) {
-        l->inbox.outlasts_drain = true; /* for the last receipts */
         tf_local_set_inbox(l->local, &l->inbox);
         tf_local_set_carrier(l->local, &l->carrier);
         err = tf_local_subscribe_durable(l->local, l->skips_history ? TF_START_NEW : TF_START_FIRST, 0,
@@ -342,21 +297,12 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
             l->queue.priority = tf_hub_traffic_of(context->view.hub, name).priority;
         }
     }
-    const tf_slice refused = tf_slice_str(context->settings->refused_channel);
-    lane *aside = refused.len > 0 ? lane_for(push, refused) : NULL;
-    push->needs_lanes = push->needs_lanes || (refused.len > 0 && aside == NULL);
-    if (aside != NULL) {
-        aside->is_wanted = aside->is_aside = true;
-        aside->skips_history = false;
-        tf_mqtt_resend_attach(push->resend, &aside->progress, &aside->queue);
-    }
 }
 
 tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow, tf_mqtt_ledger *ledger)
 {
     tf_mqtt_push *push = calloc(1, sizeof(*push));
-    if (push == NULL || (push->resend = tf_mqtt_resend_new(context)) == NULL) {
-        free(push);
+    if (push == NULL) {
         return NULL;
     }
     push->context = context;
@@ -378,7 +324,6 @@ void tf_mqtt_push_free(tf_mqtt_push *push)
         next = next_lane(push, l);
         free_lane(push, l);
     }
-    tf_mqtt_resend_free(push->resend);
     free(push);
 }
 
@@ -391,15 +336,18 @@ static void count_lost(tf_mqtt_push *push, const lane *l, uint64_t count, tf_sli
                        tf_log_uint("messages", count), tf_log_bytes("reason", cause));
 }
 
-static tf_err enqueue(tf_mqtt_push *push, lane *l, const tf_mqtt_bridge_rule *rule, const tf_mqtt_message *message)
+static tf_err enqueue(tf_mqtt_push *push, lane *l, const tf_mqtt_bridge_rule *rule, const tf_mqtt_message *message,
+                      int64_t stored_ms)
 {
-    const tf_mqtt_outgoing outgoing = tf_mqtt_bridge_outgoing(push->context, rule, message, push->parts);
+    tf_mqtt_outgoing outgoing = tf_mqtt_bridge_outgoing(push->context, rule, message, push->parts);
+    outgoing.source = l->name;
+    outgoing.stored_ms = stored_ms;
     return tf_mqtt_queue_put(push->outflow, &l->queue, &outgoing);
 }
 
 /* The backlog of a removed rule waits during an outage, when it delays nothing, because the removal may be a typo.
  * Its clearings are sent even so, since the rule's return would send only values. They must not stall the bridge. */
-static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *message)
+static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *message, int64_t stored_ms)
 {
     const tf_mqtt_bridge_settings *settings = push->context->settings;
     const bool is_clearing = message->retain && message->body.len == 0 && settings->retain;
@@ -412,7 +360,7 @@ static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *messag
             return TF_ERR_AGAIN;
         }
         if (is_clearing && !settings->stalls) {
-            return enqueue(push, l, rule, message);
+            return enqueue(push, l, rule, message, stored_ms);
         }
         l->queue.discarded++;
         break;
@@ -471,19 +419,16 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *eve
     const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(context->settings, TF_BRIDGE_PUSH, message.topic);
     if (rule == NULL) {
         const bool may_be_owed = predates_removal(l, event->seq) && !tf_mqtt_bridge_has_pulled(context, event);
-        return may_be_owed ? give_up(push, l, &message) : TF_OK;
+        return may_be_owed ? give_up(push, l, &message, event->timestamp_ms) : TF_OK;
     }
     if (message.retain && l->values != NULL) {
         tf_mqtt_values_replace(l->values, message.topic);
     }
-    if (message.retain) {
-        tf_mqtt_resend_note_read(push->resend, message.topic, message.seq);
-    }
     if (!tf_mqtt_bridge_has_pulled(context, event)) {
-        return enqueue(push, l, rule, &message);
+        return enqueue(push, l, rule, &message, event->timestamp_ms);
     }
     if (message.retain) {
-        tf_mqtt_resend_note_taken(push->resend, message.topic, message.seq);
+        tf_mqtt_waiting_note_newer_value(tf_mqtt_outflow_waiting(push->outflow), message.topic);
     }
     return TF_OK;
 }
@@ -508,36 +453,26 @@ static bool take_gap(tf_mqtt_push *push, lane *l, const tf_node_event *gap)
         tf_list_remove(&l->cursor.in_hub);
         l->epoch = gap->epoch;
         l->confirm_at = TF_NEVER;
-        forget_seqs(push, l, gap->seq);
+        l->gap_end = l->trimmed_to = 0;
         restart_values(l);
         return true;
     }
-    const uint64_t skipped = l->is_aside ? tf_mqtt_resend_skip(push->resend, gap->first, gap->seq)
-                                         : tf_follower_skip(&l->progress, gap->first, gap->seq);
+    const uint64_t skipped = tf_follower_skip(&l->progress, gap->first, gap->seq);
     if (is_code(gap->code, "expired")) {
         count_expired(push, l, skipped);
     } else if (skipped > 0) {
         count_lost(push, l, skipped, gap->code);
-        l->gap_end = l->is_aside || gap->seq <= l->trimmed_to ? l->gap_end : gap->seq;
+        l->gap_end = gap->seq <= l->trimmed_to ? l->gap_end : gap->seq;
     }
     return true;
-}
-
-/* TF_ERR_AGAIN: the message has to wait. */
-static tf_err take_in_turn(tf_mqtt_push *push, lane *l, const tf_node_event *event)
-{
-    const tf_err err = tf_mqtt_queue_has_room(&l->queue) ? take_message(push, l, event) : TF_ERR_AGAIN;
-    if (err == TF_OK) {
-        tf_follower_took(&l->progress, event->seq);
-    }
-    return err;
 }
 
 /* False: the event has to wait. */
 static bool take_activity(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_event *event)
 {
-    const tf_err err = l->is_aside ? tf_mqtt_resend_take(push->resend, event) : take_in_turn(push, l, event);
+    const tf_err err = tf_mqtt_queue_has_room(&l->queue) ? take_message(push, l, event) : TF_ERR_AGAIN;
     if (err == TF_OK) {
+        tf_follower_took(&l->progress, event->seq);
         l->epoch = event->epoch; /* a new mirror learns it without a gap */
     } else if (err != TF_ERR_AGAIN) {
         fail_here(push, l, now, err);
@@ -548,7 +483,7 @@ static bool take_activity(tf_mqtt_push *push, lane *l, tf_time now, const tf_nod
 /* False: the event has to wait. */
 static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_event *event)
 {
-    if (is_retrying(push, l) || is_obsolete(push, l)) {
+    if (is_obsolete(push, l)) {
         return false;
     }
     if (event->type == TF_EVENT_GAP) {
@@ -564,9 +499,6 @@ static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_e
         }
         l->skips_history = false;
         l->epoch = event->epoch;
-        if (l->is_aside) {
-            tf_mqtt_resend_open(push->resend, event->seq);
-        }
         tf_follower_subscribed(&l->progress, event->seq, event->head);
         tf_mqtt_problem_clear(&l->at_store, push->context, l->name);
     } else if (event->type == TF_EVENT_ENDED || event->type == TF_EVENT_CHANNEL_REFUSED) {
@@ -586,7 +518,7 @@ void tf_mqtt_push_send_values(tf_mqtt_push *push, uint64_t rules)
     push->value_rules |= rules;
     for (lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
         restart_values(l);
-        l->needs_values = !l->is_aside && !is_missing(l);
+        l->needs_values = !is_missing(l);
     }
 }
 
@@ -614,27 +546,16 @@ bool tf_mqtt_push_owes_values(const tf_mqtt_push *push)
     return false;
 }
 
-void tf_mqtt_push_note_accepted(tf_mqtt_push *push, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
-{
-    const tf_slice topic =
-        tf_slice_of(message->topic.data + message->prefix_len, message->topic.len - message->prefix_len);
-    if (TF_CONST_CONTAINER(queue, lane, queue)->is_aside) {
-        tf_mqtt_resend_note_accepted(push->resend, topic, message);
-    } else if (message->retain) {
-        tf_mqtt_resend_note_taken(push->resend, topic, message->seq);
-    }
-}
-
 static tf_err take_value(tf_mqtt_push *push, lane *l, tf_mqtt_message *message)
 {
     const tf_mqtt_bridge_settings *settings = push->context->settings;
     const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(settings, TF_BRIDGE_PUSH, message->topic);
     bool is_owed = message->body.len > 0 && (push->value_rules >> (rule - settings->rules[TF_BRIDGE_PUSH]) & 1) != 0;
-    if (!is_owed && !tf_mqtt_resend_has_displaced(push->resend, message)) {
+    if (!is_owed) {
         return TF_OK;
     }
     l->values_seq = message->seq = l->progress.read; /* which keeps the queue in order, and the cursor where it is */
-    return enqueue(push, l, rule, message);
+    return enqueue(push, l, rule, message, 0);
 }
 
 /* The search starts before anything is sent, so it leaves out what the lane sends anyway. New messages go first. */
@@ -676,13 +597,10 @@ static void describe_stall(const tf_mqtt_push *push, lane *l)
     if (queue->stall == TF_MQTT_STALL_NONE ||
         (queue->stall == TF_MQTT_STALL_THROTTLED && queue->failed_at < queue->stalled_at + QUOTA_IS_A_STALL)) {
         tf_mqtt_problem_clear(&l->at_broker, push->context, l->name);
-        return;
+    } else {
+        tf_mqtt_problem_set_refusal(&l->at_broker, push->context, l->name, queue->stalled_on, queue->stall,
+                                    &queue->cause);
     }
-    char reason[TF_WHY_MAX];
-    (void)tf_why(reason, "seq %" PRIu64 ", topic %s: %s", queue->stalled_on->seq,
-                 tf_quote(queue->stalled_on->topic).text, tf_mqtt_stall_text(queue->stall));
-    tf_mqtt_cause_append(&queue->cause, reason);
-    tf_mqtt_problem_set(&l->at_broker, push->context, l->name, tf_slice_str(tf_mqtt_stall_code(queue->stall)), reason);
 }
 
 /* Trimming or deleting the channel is how an operator gets past a message. */
@@ -698,21 +616,6 @@ static void discard_removed(tf_mqtt_push *push, lane *l)
         tf_mqtt_queue_discard(push->outflow, &l->queue, stored.first);
         l->trimmed_to = push->context->settings->stalls ? stored.first : 0;
     }
-}
-
-/* True: it has used the hub. */
-static bool run_resend(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
-{
-    const tf_mqtt_resend_result result =
-        tf_mqtt_resend_run(push->resend, l->local, l->number, push->is_draining, now, deadline);
-    if (result.needs_values) {
-        tf_mqtt_push_send_values(push, 0);
-    }
-    if (result.needs_restart) {
-        l->state = LANE_CLOSING;
-        l->retry_at = now;
-    }
-    return result.has_worked;
 }
 
 /* The cursor joins the next commit, and gets its own at `confirm_at`. */
@@ -735,7 +638,9 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
 {
     tf_mqtt_queue *queue = &l->queue;
     const bool is_ending = l->state != LANE_OPEN || push->is_draining;
-    const bool is_urgent = is_ending || (queue->delivered > 0 && queue->priority != TF_PRIORITY_LOW);
+    const bool is_prompt =
+        queue->delivered > 0 && (queue->priority != TF_PRIORITY_LOW || tf_hub_is_shared(push->context->view.hub));
+    const bool is_urgent = is_ending || (is_prompt && (is_empty(l) || queue->launched >= TF_MQTT_UNSAVED_MAX / 2));
     if (queue->discarded > 0) {
         count_lost(push, l, queue->discarded, tf_slice_str("removed"));
     }
@@ -752,6 +657,9 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
         l->gap_end = 0;
         push->has_gap = true;
     }
+    if (is_prompt && l->confirm_at != TF_NEVER) {
+        l->confirm_at = tf_time_min(l->confirm_at, now + CONFIRM_BUSY_AFTER);
+    }
     if (l->confirm_at == TF_NEVER || (!is_urgent && now < l->confirm_at)) {
         return false;
     }
@@ -759,6 +667,35 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
     tf_list_remove(&l->cursor.in_hub);
     return !tf_lazy_cursor_is_stored(push->context->view.hub, &l->cursor) &&
            tf_local_confirm(l->local, l->progress.done - 1) == TF_OK; /* a failure only causes resends */
+}
+
+/* The bridge stops when too many messages are unsaved, so a cursor that the store has not taken is offered again. True: it
+ * has asked the hub. */
+static bool count_unsaved(const tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
+{
+    const tf_store *store = push->context->view.store;
+    const tf_slice name = tf_slice_str(push->cursor_name);
+    tf_store_cursor saved;
+    if (l->queue.launched == 0 || !l->progress.is_subscribed || !tf_hub_is_shared(push->context->view.hub) ||
+        store->table->cursor_find(store->ctx, l->number, &tf_broker_push_owner, name, &saved) != TF_OK) {
+        l->queue.launched = 0;
+        return false;
+    }
+    uint64_t unsent = l->progress.read;
+    (void)tf_mqtt_queue_first_unsent(&l->queue, &unsent);
+    l->queue.launched = tf_min(l->queue.launched, tf_excess(unsent, saved.next));
+    if (saved.next >= l->progress.done) {
+        l->save_at = now + SAVE_AGAIN_AFTER;
+        return false;
+    }
+    const bool is_due = now >= l->save_at;
+    if (is_due) {
+        move_cursor(push, l, now);
+        tf_lazy_cursor_moved(push->context->view.hub, &l->cursor, true);
+        l->save_at = now + SAVE_AGAIN_AFTER;
+    }
+    *deadline = tf_time_min(*deadline, l->save_at);
+    return is_due;
 }
 
 static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
@@ -772,11 +709,8 @@ static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline
         open_lane(push, l, now);
         has_worked = true;
     }
-    if (l->queue.stall != TF_MQTT_STALL_NONE || is_retrying(push, l)) {
+    if (l->queue.stall != TF_MQTT_STALL_NONE) {
         discard_removed(push, l);
-    }
-    if (is_retrying(push, l) && is_empty(l)) {
-        tf_mqtt_resend_finish_retry(push->resend);
     }
     for (const tf_node_event *event;
          l->state == LANE_OPEN && (event = tf_local_peek(l->local)) != NULL && take_event(push, l, now, event);) {
@@ -784,9 +718,10 @@ static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline
         has_worked = true;
     }
     if (l->state == LANE_OPEN && l->progress.is_subscribed) {
-        has_worked |= l->is_aside ? run_resend(push, l, now, deadline) : send_values(push, l, now, deadline);
+        has_worked = send_values(push, l, now, deadline) || has_worked;
     }
     has_worked = confirm(push, l, now) || has_worked;
+    has_worked = count_unsaved(push, l, now, deadline) || has_worked;
     describe_stall(push, l);
     if (l->state == LANE_CLOSING && is_empty(l) && (l->local == NULL || !tf_local_is_busy(l->local))) {
         close_lane(push, l);
@@ -830,7 +765,7 @@ bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, bool is_online, tf_time *
     if (!needs_removed_rules) {
         tf_mqtt_ledger_forget_removed(push->ledger);
     }
-    if (!tf_mqtt_push_owes_values(push) && tf_mqtt_resend_forget_displaced(push->resend)) {
+    if (!tf_mqtt_push_owes_values(push)) {
         push->value_rules = 0;
     }
     return has_worked;
@@ -844,12 +779,20 @@ void tf_mqtt_push_drain(tf_mqtt_push *push)
 bool tf_mqtt_push_is_busy(const tf_mqtt_push *push)
 {
     for (const lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
-        uint64_t receipt = 0;
-        if (l->local != NULL && (tf_local_is_busy(l->local) || tf_local_oldest(l->local, &receipt))) {
+        if (l->local != NULL && tf_local_is_busy(l->local)) {
             return true;
         }
     }
     return false;
+}
+
+uint64_t tf_mqtt_push_unsaved(const tf_mqtt_push *push)
+{
+    uint64_t count = 0;
+    for (const lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
+        count += l->queue.launched;
+    }
+    return count;
 }
 
 /* -- status -------------------------------------------------------------------------------------------------------- */
@@ -864,27 +807,11 @@ bool tf_mqtt_push_has_all_lanes(const tf_mqtt_push *push)
     return !push->needs_lanes;
 }
 
-const char *tf_mqtt_push_source(const tf_mqtt_queue *queue)
-{
-    return TF_CONST_CONTAINER(queue, lane, queue)->name;
-}
-
-uint64_t tf_mqtt_push_refused_backlog(const tf_mqtt_push *push)
-{
-    return tf_mqtt_resend_backlog(push->resend);
-}
-
-/* Refused messages are a backlog only while they are being sent again. */
-static bool is_listed(const lane *l)
-{
-    return !l->is_aside || tf_mqtt_resend_has_request(l->push->resend) || tf_mqtt_problem_is_set(problem_of(l));
-}
-
 bool tf_mqtt_push_next_channel(const tf_mqtt_push *push, const void **position, tf_bridge_channel *out)
 {
     tf_store_channel stored;
     const lane *l = *position;
-    while ((l = next_lane(push, l)) != NULL && (!is_listed(l) || find_source(push, l, &stored) != TF_OK)) {
+    while ((l = next_lane(push, l)) != NULL && find_source(push, l, &stored) != TF_OK) {
     }
     if (l == NULL) {
         return false;
@@ -903,7 +830,6 @@ bool tf_mqtt_push_next_channel(const tf_mqtt_push *push, const void **position, 
 void tf_mqtt_push_report(const tf_mqtt_push *push, tf_bridge_status *status)
 {
     status->counts[TF_BRIDGE_PUSH] = push->counts;
-    status->counts[TF_BRIDGE_PUSH].lost += tf_mqtt_resend_lost(push->resend);
     tf_bridge_channel channel;
     for (const void *position = NULL; tf_mqtt_push_next_channel(push, &position, &channel); status->channels++) {
         status->counts[TF_BRIDGE_PUSH].backlog += channel.backlog;

@@ -2,396 +2,497 @@
 
 #include <stdlib.h>
 
+#include "node/base/backoff.h"
+#include "node/hub/lazy_cursor.h"
 #include "node/hub/readers.h"
+#include "node/hub/trims.h"
+#include "node/mqtt/bridge/origin.h"
+#include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/receipts.h"
-#include "node/mqtt/bridge/values.h"
+#include "node/runtime/local_inbox.h"
+#include "proto/amounts.h"
 
-#define TOPICS_MAX 100000u                  /* as many as the ledger holds */
-#define RETRY_PAUSE_LEAST (30 * TF_SECOND)  /* a retry can cost a connection */
-#define RETRY_PAUSE_MOST (3600 * TF_SECOND) /* so a topic that stays denied costs 24 messages a day */
-#define DECLINED UINT64_MAX
-
-/* A pass reads the channel from its cursor, and retries the messages one at a time. It leaves a message that the broker
- * refuses again where it is, and skips the rest of that topic. */
-typedef struct retry_pass {
-    uint64_t end;  /* 0: none is running */
-    tf_map topics; /* DECLINED, or a size that exceeds all that the broker has taken of the topic */
-    uint64_t seq;  /* of the message in the queue; 0: none */
-    uint64_t topic;
-    tf_time at; /* of the next one; 0: none is planned */
-    tf_time pause;
-    bool may_repeat; /* the last message has QoS 1 */
-} retry_pass;
+#define JUMP_AFTER ((size_t)256 << 10) /* bytes that no retry wanted; reading them costs about as much as a jump */
+#define EVENT_BYTES 256u               /* what reading a message costs besides its body */
+#define SAVE_AGAIN_AFTER TF_SECOND
 
 struct tf_mqtt_resend {
     const tf_mqtt_bridge_context *context;
-    tf_follower *progress; /* it stops at the first message that still waits */
-    tf_mqtt_queue *queue;
-    uint64_t position;  /* of the subscription, which reads on to the head */
-    uint64_t scanned;   /* the furthest position */
-    uint64_t requested; /* after the last request */
-    uint64_t serving;   /* a request is being served up to here */
-    uint64_t lost;
-    retry_pass pass;
+    tf_mqtt_waiting *waiting; /* its position is that of the subscription */
+    tf_mqtt_queue queue;
     tf_mqtt_receipts receipts;
-    tf_map resent; /* the hashes of the retained messages that the broker has accepted, by topic */
-    bool needs_values;
+    tf_lazy_cursor cursor; /* its channel is 0 while that does not exist */
+    tf_time save_at;
+    tf_local_channel *local; /* NULL: it is opened at the position, from `retry_at` on */
+    tf_inbox inbox;
+    tf_list ready; /* unused, because each run looks at the inbox */
+    tf_time retry_at;
+    unsigned failures;
+    uint64_t scanned; /* the furthest position */
+    uint64_t request; /* the seq of one that has yet to be served; 0: none */
+    uint64_t growing; /* the last message that was settled, if its QoS allows a repeat; otherwise 0 */
+    size_t unwanted;  /* bytes since the last retry was queued */
+    bool is_draining;
+    tf_bridge_counts counts;
+    uint64_t past_limits; /* messages that the log has yet to report */
+    tf_mqtt_problem problem;
+    char cursor_name[TF_CURSOR_NAME_MAX + 1];
     tf_mqtt_meta_room room;
     uint8_t parts[TF_MQTT_BRIDGE_PARTS_MAX];
 };
-
-tf_mqtt_resend *tf_mqtt_resend_new(const tf_mqtt_bridge_context *context)
-{
-    tf_mqtt_resend *r = calloc(1, sizeof(*r));
-    if (r != NULL) {
-        r->context = context;
-        tf_map_init(&r->resent, context->view.mem, context->view.instance);
-        tf_map_init(&r->pass.topics, context->view.mem, context->view.instance);
-        tf_mqtt_receipts_init(&r->receipts, &context->view);
-    }
-    return r;
-}
-
-void tf_mqtt_resend_free(tf_mqtt_resend *r)
-{
-    tf_map_clear(&r->resent);
-    tf_map_clear(&r->pass.topics);
-    tf_mqtt_receipts_free(&r->receipts);
-    free(r);
-}
-
-void tf_mqtt_resend_attach(tf_mqtt_resend *r, tf_follower *progress, tf_mqtt_queue *queue)
-{
-    r->progress = progress;
-    r->queue = queue;
-}
 
 static const char *channel_of(const tf_mqtt_resend *r)
 {
     return r->context->settings->refused_channel;
 }
 
-static bool find_channel(const tf_mqtt_resend *r, tf_store_channel *out)
+/* TF_ERR_CLOSED: it does not exist. */
+static tf_err find_channel(const tf_mqtt_resend *r, tf_store_channel *out)
 {
     const tf_store *store = r->context->view.store;
-    return store->table->channel_find(store->ctx, tf_slice_str(channel_of(r)), out) == TF_OK;
+    return channel_of(r)[0] == '\0' ? TF_ERR_CLOSED
+                                    : store->table->channel_find(store->ctx, tf_slice_str(channel_of(r)), out);
 }
 
-static uint64_t hash_of(tf_slice bytes)
+/* 0: there is no cursor. */
+static uint64_t saved_position(const tf_mqtt_resend *r)
 {
-    return XXH3_64bits(bytes.data, bytes.len);
+    const tf_store *store = r->context->view.store;
+    const tf_store_cursor *own = &r->cursor.value;
+    tf_store_cursor saved;
+    return store->table->cursor_find(store->ctx, own->channel, &own->owner, own->name, &saved) == TF_OK ? saved.next
+                                                                                                        : 0;
 }
 
-static uint64_t known_of(const retry_pass *pass, tf_slice topic)
+static bool is_open(const tf_mqtt_resend *r, uint64_t seq)
 {
-    uint64_t known = 0;
-    (void)tf_map_get(&pass->topics, hash_of(topic), &known);
-    return known;
+    return tf_mqtt_receipts_count_open(&r->receipts, seq, seq + 1) > 0;
 }
 
-static bool is_waiting(const tf_mqtt_resend *r, uint64_t seq)
+static bool is_idle(const tf_mqtt_resend *r)
 {
-    return seq >= r->progress->read && tf_mqtt_receipts_count_open(&r->receipts, seq, seq + 1) > 0;
+    uint64_t seq = 0;
+    return !tf_mqtt_queue_oldest(&r->queue, &seq);
 }
 
-static void count_lost(tf_mqtt_resend *r, uint64_t count, const char *cause)
+static void count_lost(tf_mqtt_resend *r, uint64_t count, tf_slice cause)
 {
-    r->lost += count;
-    TF_MQTT_BRIDGE_LOG(r->context, TF_LOG_WARN, "bridge_lost", tf_log_str("source", channel_of(r)),
-                       tf_log_uint("messages", count), tf_log_str("reason", cause));
+    if (count > 0) {
+        r->counts.lost += count;
+        TF_MQTT_BRIDGE_LOG(r->context, TF_LOG_WARN, "bridge_lost", tf_log_str("source", channel_of(r)),
+                           tf_log_uint("messages", count), tf_log_bytes("reason", cause));
+    }
+}
+
+static void count_expired(tf_mqtt_resend *r, uint64_t count)
+{
+    if (count > 0) {
+        r->counts.expired += count;
+        TF_MQTT_BRIDGE_LOG(r->context, TF_LOG_INFO, "bridge_expired", tf_log_str("source", channel_of(r)),
+                           tf_log_uint("messages", count));
+    }
+}
+
+/* -- the subscription ---------------------------------------------------------------------------------------------- */
+
+static void move_to(tf_mqtt_resend *r, uint64_t seq)
+{
+    tf_local_free(r->local);
+    tf_list_remove(&r->inbox.in_ready);
+    r->local = NULL;
+    r->waiting->position = seq;
+    r->unwanted = 0;
+}
+
+static void fail(tf_mqtt_resend *r, tf_time now, tf_slice code, tf_slice text)
+{
+    char reason[TF_WHY_MAX];
+    (void)tf_why(reason, "%.*s", (int)text.len, (const char *)text.data);
+    tf_mqtt_problem_set(&r->problem, r->context, channel_of(r), code, reason);
+    move_to(r, r->waiting->position);
+    r->retry_at = now + tf_backoff_restart(r->failures++, now);
+}
+
+static void fail_here(tf_mqtt_resend *r, tf_time now, tf_err err)
+{
+    fail(r, now, tf_slice_str("unavailable"), tf_slice_str(tf_err_text(err)));
+}
+
+static void subscribe(tf_mqtt_resend *r, tf_time now)
+{
+    tf_err err =
+        tf_local_open_as(r->context->host->node, tf_slice_str(channel_of(r)), &tf_broker_push_owner, true, &r->local);
+    if (err == TF_OK) {
+        tf_inbox_init(&r->inbox, &r->ready, r);
+        tf_local_set_inbox(r->local, &r->inbox);
+        err = tf_local_subscribe(r->local, TF_START_SEQ, r->waiting->position);
+    }
+    if (err != TF_OK) {
+        fail_here(r, now, err);
+    }
+}
+
+/* `stored` is NULL if the channel does not exist. */
+static void start_over(tf_mqtt_resend *r, const tf_store_channel *stored)
+{
+    tf_store_cursor *value = &r->cursor.value;
+    tf_list_remove(&r->cursor.in_hub);
+    value->channel = stored != NULL ? stored->number : 0;
+    value->epoch = stored != NULL ? stored->epoch : 0;
+    value->next = 1;
+    if (stored != NULL) {
+        const uint64_t saved = saved_position(r);
+        value->next = saved != 0 ? tf_min(saved, stored->head + 1) : stored->first;
+    }
+    tf_mqtt_receipts_clear(&r->receipts);
+    tf_mqtt_receipts_advance(&r->receipts, value->next);
+    tf_mqtt_waiting_forget_stored(r->waiting);
+    tf_mqtt_problem_clear(&r->problem, r->context, channel_of(r));
+    r->waiting->is_loading = stored != NULL;
+    r->scanned = value->next;
+    r->request = 0;
+    move_to(r, value->next);
+}
+
+/* False: the retries from its predecessor have to end first. */
+static bool follow_channel(tf_mqtt_resend *r, const tf_store_channel *stored)
+{
+    const tf_store_cursor *value = &r->cursor.value;
+    const bool is_same = stored == NULL ? value->channel == 0 && !r->waiting->is_loading
+                                        : stored->number == value->channel && stored->epoch == value->epoch &&
+                                              stored->head + 1 >= r->scanned;
+    if (is_same) {
+        return true;
+    }
+    r->waiting->is_loading = true;
+    tf_mqtt_queue_discard(r->queue.outflow, &r->queue, UINT64_MAX);
+    if (is_idle(r)) {
+        start_over(r, stored);
+    }
+    return is_idle(r);
+}
+
+tf_mqtt_resend *tf_mqtt_resend_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow)
+{
+    tf_mqtt_resend *r = calloc(1, sizeof(*r));
+    if (r == NULL) {
+        return NULL;
+    }
+    r->context = context;
+    r->waiting = tf_mqtt_outflow_waiting(outflow);
+    r->waiting->is_loading = true;
+    tf_cursor_name_bridge(tf_slice_str(context->settings->stored_name), tf_slice_str(""), r->cursor_name);
+    r->cursor.channel = tf_slice_str(channel_of(r));
+    r->cursor.value = (tf_store_cursor){.owner = tf_broker_push_owner, .name = tf_slice_str(r->cursor_name)};
+    tf_list_init(&r->ready);
+    tf_mqtt_queue_add(outflow, &r->queue);
+    tf_mqtt_receipts_init(&r->receipts, context, r->waiting);
+    return r;
+}
+
+void tf_mqtt_resend_free(tf_mqtt_resend *r)
+{
+    if (r != NULL) {
+        move_to(r, 0);
+        tf_list_remove(&r->cursor.in_hub);
+        tf_mqtt_receipts_clear(&r->receipts);
+        tf_mqtt_queue_remove(r->queue.outflow, &r->queue);
+        free(r);
+    }
 }
 
 /* -- reading ------------------------------------------------------------------------------------------------------- */
 
-void tf_mqtt_resend_open(tf_mqtt_resend *r, uint64_t next)
-{
-    r->position = next;
-}
-
-void tf_mqtt_resend_reset(tf_mqtt_resend *r, uint64_t next)
-{
-    r->position = next;
-    r->scanned = r->requested = r->serving = r->pass.end = r->pass.seq = 0;
-    tf_mqtt_receipts_reset(&r->receipts);
-}
-
-void tf_mqtt_resend_close(tf_mqtt_resend *r, const tf_local_channel *local)
-{
-    tf_mqtt_receipts_recall(&r->receipts, local);
-}
-
-static tf_err enqueue(tf_mqtt_resend *r, const tf_mqtt_bridge_rule *rule, const tf_mqtt_message *message)
-{
-    tf_mqtt_outgoing outgoing = tf_mqtt_bridge_outgoing(r->context, rule, message, r->parts);
-    if (outgoing.retain && outgoing.payload.len > 0) {
-        outgoing.then_clears = tf_mqtt_values_is_cleared(r->context, message->topic);
-    }
-    if (outgoing.retain && !outgoing.then_clears) {
-        outgoing.is_outdated = tf_mqtt_receipts_is_outdated(&r->receipts, message->topic, outgoing.seq);
-        outgoing.retain = !outgoing.is_outdated;
-    }
-    if (r->pass.end != 0) {
-        const bool is_likely = outgoing.payload.len < known_of(&r->pass, message->topic);
-        outgoing.retry = is_likely ? TF_MQTT_RETRY_LIKELY : TF_MQTT_RETRY_DOUBTFUL;
-    }
-    return tf_mqtt_queue_put(r->queue->outflow, r->queue, &outgoing);
-}
-
-/* Only a request gives up a message that has no rule, because the rule may be missing by mistake. */
-static tf_err send_again(tf_mqtt_resend *r, const tf_node_event *event)
-{
-    tf_mqtt_meta meta;
-    if (!is_waiting(r, event->seq) || tf_mqtt_meta_read(event->meta, &r->room, &meta) != NULL) {
-        return TF_OK;
-    }
-    const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(r->context->settings, TF_BRIDGE_PUSH, meta.topic);
-    retry_pass *pass = &r->pass;
-    if (pass->end != 0 && (rule == NULL || known_of(pass, meta.topic) == DECLINED)) {
-        return TF_OK;
-    }
-    if (rule == NULL) {
-        count_lost(r, 1, "no push rule matches it any more");
-        return TF_OK;
-    }
-    tf_err err = enqueue(r, rule,
-                         &(tf_mqtt_message){.seq = event->seq,
-                                            .topic = meta.topic,
-                                            .body = event->body,
-                                            .properties = meta.properties,
-                                            .qos = meta.qos,
-                                            .retain = meta.retain,
-                                            .expires_ms = event->expires_ms});
-    if (err == TF_OK && pass->end != 0) {
-        pass->seq = event->seq;
-        pass->topic = hash_of(meta.topic);
-        pass->may_repeat = meta.qos == 1;
-    }
-    return err;
-}
-
 /* Whoever may write to the channel must not reach the broker through it. */
-static bool is_set_aside(const tf_node_event *event)
+static bool is_from_bridge(const tf_node_event *event)
 {
     return tf_node_id_eq(&event->sender, &tf_broker_push_owner);
 }
 
-/* Takes each message once, before it is sent. */
-static void scan(tf_mqtt_resend *r, const tf_node_event *event)
+static void take_request(tf_mqtt_resend *r, const tf_node_event *event)
 {
-    r->scanned = event->seq + 1;
-    if (is_set_aside(event)) {
-        tf_mqtt_receipts_scan(&r->receipts, event, &r->room);
+    if (tf_slice_eq(event->body, tf_slice_str(TF_MQTT_RESEND_REQUEST))) {
+        tf_mqtt_receipts_settle(&r->receipts, r->request, false);
+        r->request = event->seq;
         return;
     }
     tf_mqtt_receipts_settle(&r->receipts, event->seq, false);
-    if (tf_slice_eq(event->body, tf_slice_str(TF_MQTT_RESEND_REQUEST))) {
-        r->requested = event->seq + 1;
-    } else {
-        TF_MQTT_BRIDGE_LOG(r->context, TF_LOG_WARN, "bridge_undeliverable", tf_log_str("source", channel_of(r)),
-                           tf_log_uint("seq", event->seq),
-                           tf_log_str("reason", "the only request in this channel is " TF_MQTT_RESEND_REQUEST));
-    }
+    TF_MQTT_BRIDGE_LOG(r->context, TF_LOG_WARN, "bridge_undeliverable", tf_log_str("source", channel_of(r)),
+                       tf_log_uint("seq", event->seq),
+                       tf_log_str("reason", "the only request in this channel is " TF_MQTT_RESEND_REQUEST));
 }
 
-tf_err tf_mqtt_resend_take(tf_mqtt_resend *r, const tf_node_event *event)
+/* Takes each message once. `meta` is NULL unless it was set aside. TF_ERR_NOMEM. */
+static tf_err scan(tf_mqtt_resend *r, const tf_node_event *event, const tf_mqtt_meta *meta)
 {
-    const bool is_requested = event->seq < r->serving;
-    if (is_requested && !tf_mqtt_queue_has_room(r->queue)) {
-        return TF_ERR_AGAIN;
+    if (meta != NULL) {
+        return tf_mqtt_waiting_add(r->waiting, meta->topic, event->seq);
     }
-    if (event->seq >= r->scanned) {
-        scan(r, event);
+    if (is_from_bridge(event)) {
+        tf_mqtt_receipts_read(&r->receipts, event->body);
+        tf_mqtt_receipts_settle(&r->receipts, event->seq, false);
+    } else {
+        take_request(r, event);
     }
-    const bool is_due = is_set_aside(event) && (is_requested || event->seq < r->pass.end);
-    const tf_err err = is_due ? send_again(r, event) : TF_OK;
-    if (err != TF_OK) {
-        return err;
-    }
-    if (is_requested) {
-        tf_follower_took(r->progress, event->seq);
-    }
-    r->position = event->seq + 1;
     return TF_OK;
 }
 
-/* These two take messages that will not arrive, and return how many of them are news. */
-static uint64_t skip_in_turn(tf_mqtt_resend *r, uint64_t first, uint64_t end)
+/* A message without a rule waits, because the rule may be missing by mistake. */
+static void send_again(tf_mqtt_resend *r, const tf_node_event *event, const tf_mqtt_meta *meta, tf_time now)
 {
-    const uint64_t count = tf_follower_skip(r->progress, first, end);
-    return tf_mqtt_receipts_count_open(&r->receipts, end - count, end);
-}
-
-static uint64_t skip_in_pass(tf_mqtt_resend *r, uint64_t first, uint64_t end)
-{
-    uint64_t count = 0;
-    for (uint64_t seq = first; seq < end; seq++) {
-        if (is_waiting(r, seq)) {
-            tf_mqtt_receipts_settle(&r->receipts, seq, first > r->progress->read);
-            count++;
-        }
+    const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(r->context->settings, TF_BRIDGE_PUSH, meta->topic);
+    if (rule == NULL) {
+        tf_mqtt_waiting_postpone(r->waiting, meta->topic, now);
+        return;
     }
-    return count;
-}
-
-uint64_t tf_mqtt_resend_skip(tf_mqtt_resend *r, uint64_t first, uint64_t end)
-{
-    const bool is_in_pass = r->position < r->pass.end;
-    r->position = end;
-    if (r->progress->read < r->serving) {
-        return skip_in_turn(r, first, end);
+    const tf_mqtt_message message = {.seq = event->seq,
+                                     .topic = meta->topic,
+                                     .body = event->body,
+                                     .properties = meta->properties,
+                                     .qos = meta->qos,
+                                     .retain = meta->retain,
+                                     .expires_ms = event->expires_ms};
+    tf_mqtt_outgoing outgoing = tf_mqtt_bridge_outgoing(r->context, rule, &message, r->parts);
+    outgoing.source = channel_of(r);
+    if (!tf_mqtt_waiting_begin_retry(r->waiting, &outgoing)) {
+        return;
     }
-    return is_in_pass ? skip_in_pass(r, first, end) : 0;
-}
-
-/* -- passes and requests ------------------------------------------------------------------------------------------- */
-
-void tf_mqtt_resend_note_accepted(tf_mqtt_resend *r, tf_slice topic, const tf_mqtt_outgoing *message)
-{
-    r->pass.pause = 0;
-    if (message->retry == TF_MQTT_RETRY_DOUBTFUL && message->payload.len >= known_of(&r->pass, topic)) {
-        tf_err err = tf_map_put(&r->pass.topics, hash_of(topic), message->payload.len + 1);
-        (void)err; /* the next one then goes alone too */
-    }
-    const bool may_need_value = (message->retain || message->is_outdated) && r->resent.count < TOPICS_MAX;
-    if (may_need_value && tf_map_put(&r->resent, hash_of(topic), hash_of(message->payload)) == TF_OK) {
-        r->needs_values = true;
+    r->unwanted = 0;
+    if (tf_mqtt_queue_put(r->queue.outflow, &r->queue, &outgoing) != TF_OK) {
+        (void)tf_mqtt_waiting_note_aside(r->waiting, &outgoing, &(tf_mqtt_refusal){.at = now});
     }
 }
 
-bool tf_mqtt_resend_is_retrying(const tf_mqtt_resend *r)
+/* False: the message has to wait. */
+static bool take_message(tf_mqtt_resend *r, const tf_node_event *event, tf_time now, bool is_online)
 {
-    return r->pass.seq != 0;
-}
-
-void tf_mqtt_resend_finish_retry(tf_mqtt_resend *r)
-{
-    retry_pass *pass = &r->pass;
-    bool has_room = pass->topics.count < TOPICS_MAX;
-    if (r->queue->declined == 0) {
-        tf_mqtt_receipts_settle(&r->receipts, pass->seq, pass->seq > r->progress->read);
-    } else if (tf_map_put(&pass->topics, pass->topic, DECLINED) != TF_OK) {
-        has_room = false;
-    }
-    pass->end = has_room ? pass->end : 0;
-    pass->seq = r->queue->declined = 0;
-}
-
-/* True: it has started to serve a request, or a pass that was due. */
-static bool start_sending(tf_mqtt_resend *r, tf_time now, tf_time *deadline)
-{
-    retry_pass *pass = &r->pass;
-    if (r->requested > r->serving) {
-        tf_mqtt_outflow_forgive(r->queue->outflow);
-        r->serving = r->requested;
-        return true;
-    }
-    if (r->progress->read >= r->position) {
-        pass->at = pass->pause = 0;
+    tf_mqtt_meta meta;
+    const bool is_set_aside = is_from_bridge(event) && tf_mqtt_meta_read(event->meta, &r->room, &meta) == NULL;
+    if (event->seq >= r->scanned && scan(r, event, is_set_aside ? &meta : NULL) != TF_OK) {
+        fail_here(r, now, TF_ERR_NOMEM);
         return false;
     }
-    if (pass->at == 0) {
-        pass->pause = tf_time_min(tf_time_max(2 * pass->pause, RETRY_PAUSE_LEAST), RETRY_PAUSE_MOST);
-        pass->at = now + pass->pause;
-    }
-    if (now < pass->at) {
-        *deadline = tf_time_min(*deadline, pass->at);
+    r->scanned = tf_max(r->scanned, event->seq + 1);
+    const bool may_be_wanted = is_set_aside && !r->waiting->is_loading && is_open(r, event->seq);
+    const tf_mqtt_turn turn =
+        may_be_wanted ? tf_mqtt_waiting_offer(r->waiting, meta.topic, event->seq) : TF_MQTT_TURN_ASIDE;
+    if (turn == TF_MQTT_TURN_ASIDE) {
+        r->unwanted += EVENT_BYTES + event->body.len;
+    } else if (turn == TF_MQTT_TURN_SEND && tf_mqtt_origin_is_past_limits(&r->context->view, event)) {
+        tf_mqtt_receipts_settle(&r->receipts, event->seq, true);
+        r->past_limits++;
+    } else if (turn == TF_MQTT_TURN_SEND && is_online && tf_mqtt_queue_has_room(&r->queue)) {
+        send_again(r, event, &meta, now);
+    } else {
         return false;
     }
-    pass->at = 0;
-    pass->end = r->position;
-    tf_map_clear(&pass->topics);
+    r->waiting->position = event->seq + 1;
     return true;
 }
 
-/* Runs while nothing is being sent. No gap then reports the messages that retention removes. */
-static tf_mqtt_resend_result watch(tf_mqtt_resend *r, uint64_t number, bool is_draining, tf_time now, tf_time *deadline)
+/* While it loads, the receipts that tell what to count are still ahead. What was trimmed is counted afterwards. */
+static void take_gap(tf_mqtt_resend *r, const tf_store_channel *stored, const tf_node_event *gap)
 {
-    tf_mqtt_resend_result result = {0};
-    tf_store_channel stored;
-    if (!find_channel(r, &stored) || stored.number != number) {
-        return result;
+    uint64_t count = 0;
+    for (uint64_t seq = tf_max(gap->first, stored->first); seq < gap->seq; seq++) {
+        if (is_open(r, seq)) {
+            tf_mqtt_receipts_settle(&r->receipts, seq, false);
+            count += !r->waiting->is_loading;
+        }
     }
-    if (r->position < r->progress->known && r->position <= stored.head) { /* it has not read all receipts yet */
-        return result;
+    if (tf_slice_eq(gap->code, tf_slice_str("expired"))) {
+        count_expired(r, count);
+    } else {
+        count_lost(r, count, gap->code);
     }
-    r->pass.end = 0;
-    result.needs_values = r->needs_values;
-    r->needs_values = false;
-    const uint64_t removed =
-        skip_in_turn(r, r->progress->read, stored.first < r->position ? stored.first : r->position);
+    r->waiting->position = gap->seq;
+    r->scanned = tf_max(r->scanned, gap->seq);
+}
+
+/* False: the event has to wait, or the subscription has ended. */
+static bool take_event(tf_mqtt_resend *r, const tf_store_channel *stored, const tf_node_event *event, tf_time now,
+                       bool is_online)
+{
+    if (event->type == TF_EVENT_ACTIVITY) {
+        return take_message(r, event, now, is_online);
+    }
+    if (event->type == TF_EVENT_GAP) {
+        take_gap(r, stored, event);
+    } else if (event->type == TF_EVENT_SUBSCRIBED) {
+        r->failures = 0;
+        tf_mqtt_problem_clear(&r->problem, r->context, channel_of(r));
+    } else if (event->type == TF_EVENT_ENDED || event->type == TF_EVENT_CHANNEL_REFUSED) {
+        fail(r, now, event->code, event->text);
+        return false;
+    }
+    return true;
+}
+
+/* True: it has used the hub. */
+static bool read_on(tf_mqtt_resend *r, const tf_store_channel *stored, tf_time now, bool is_online)
+{
+    bool has_worked = false;
+    for (const tf_node_event *event; r->local != NULL && (event = tf_local_peek(r->local)) != NULL &&
+                                     take_event(r, stored, event, now, is_online);) {
+        tf_local_pop(r->local);
+        has_worked = true;
+    }
+    if (r->unwanted >= JUMP_AFTER) {
+        const uint64_t wanted = tf_min(tf_mqtt_waiting_next_wanted(r->waiting), r->scanned);
+        r->unwanted = 0;
+        if (wanted > r->waiting->position) {
+            move_to(r, wanted);
+        }
+    }
+    return has_worked;
+}
+
+/* -- retries ------------------------------------------------------------------------------------------------------- */
+
+/* Trimming the channel is how an operator gives up a message, so the messages behind it are tried at once. */
+static void pass_trimmed(tf_mqtt_resend *r, const tf_store_channel *stored)
+{
+    const uint64_t removed = tf_mqtt_receipts_count_open(&r->receipts, 0, stored->first);
+    count_lost(r, removed, tf_slice_str("removed"));
+    tf_mqtt_receipts_advance(&r->receipts, stored->first);
     if (removed > 0) {
-        count_lost(r, removed, "removed");
+        tf_mqtt_waiting_hurry(r->waiting, false);
     }
-    result.needs_restart = !is_draining && start_sending(r, now, deadline);
-    if (result.needs_restart) {
+}
+
+static void plan_retries(tf_mqtt_resend *r, tf_time now, bool is_online, tf_time *deadline)
+{
+    if (is_idle(r)) {
+        tf_mqtt_waiting_end_retries(r->waiting, now);
+    }
+    if (!is_online || r->is_draining) {
+        return;
+    }
+    if (r->request != 0 && is_open(r, r->request)) {
+        tf_mqtt_receipts_settle(&r->receipts, r->request, true);
+        tf_mqtt_waiting_hurry(r->waiting, true);
+    }
+    const uint64_t lowest = tf_mqtt_waiting_wake(r->waiting, now, deadline);
+    if (lowest != TF_MQTT_WAITING_NONE) {
         TF_MQTT_BRIDGE_LOG(r->context, TF_LOG_INFO, "bridge_resending", tf_log_str("source", channel_of(r)),
-                           tf_log_uint("before", r->pass.end != 0 ? r->pass.end : r->requested - 1));
+                           tf_log_uint("seq", lowest));
     }
-    return result;
-}
-
-tf_mqtt_resend_result tf_mqtt_resend_run(tf_mqtt_resend *r, tf_local_channel *local, uint64_t number, bool is_draining,
-                                         tf_time now, tf_time *deadline)
-{
-    while (r->progress->read < r->position && !is_waiting(r, r->progress->read)) {
-        tf_follower_took(r->progress, r->progress->read);
+    if (lowest < r->waiting->position) {
+        move_to(r, lowest);
     }
-    uint64_t oldest = 0;
-    const bool is_sending =
-        tf_mqtt_queue_oldest(r->queue, &oldest) || r->position < r->pass.end || r->position < r->serving;
-    tf_mqtt_resend_result result =
-        is_sending ? (tf_mqtt_resend_result){0} : watch(r, number, is_draining, now, deadline);
-    tf_mqtt_receipts_pass(&r->receipts, r->progress->done);
-    /* A receipt covers many messages, and QoS 1 allows that a crash repeats some. */
-    const bool may_wait = r->pass.end != 0 && r->pass.may_repeat && !is_draining;
-    result.has_worked = tf_mqtt_receipts_save(&r->receipts, local, may_wait ? r->position : 0);
-    return result;
 }
 
-/* -- the retained messages of the sources -------------------------------------------------------------------------- */
-
-void tf_mqtt_resend_note_read(tf_mqtt_resend *r, tf_slice topic, uint64_t seq)
+void tf_mqtt_resend_settle(tf_mqtt_resend *r, const tf_mqtt_outgoing *message)
 {
-    tf_mqtt_receipts_note_read(&r->receipts, topic, seq);
+    tf_mqtt_receipts_settle(&r->receipts, message->seq, true);
+    r->growing = message->qos == 1 ? message->seq : 0;
 }
 
-void tf_mqtt_resend_note_taken(tf_mqtt_resend *r, tf_slice topic, uint64_t seq)
-{
-    tf_mqtt_receipts_note_taken(&r->receipts, topic, seq);
-}
+/* -- progress ------------------------------------------------------------------------------------------------------ */
 
-bool tf_mqtt_resend_has_displaced(const tf_mqtt_resend *r, const tf_mqtt_message *value)
+/* What the store has not taken is offered again. True: it has used the hub. */
+static bool save_cursor(tf_mqtt_resend *r, const tf_store_channel *stored, tf_time now, tf_time *deadline)
 {
-    uint64_t resent = 0;
-    return tf_map_get(&r->resent, hash_of(value->topic), &resent) && resent != hash_of(value->body);
-}
-
-bool tf_mqtt_resend_forget_displaced(tf_mqtt_resend *r)
-{
-    if (!r->needs_values) {
-        tf_map_clear(&r->resent);
+    tf_hub *hub = r->context->view.hub;
+    const uint64_t saved = saved_position(r);
+    const bool is_overdue = now >= r->save_at;
+    const bool moves = saved != r->receipts.first && (r->cursor.value.next != r->receipts.first || is_overdue);
+    const bool trims = saved > stored->first && is_overdue;
+    r->cursor.value.next = r->receipts.first;
+    if (moves) {
+        tf_lazy_cursor_moved(hub, &r->cursor, true);
     }
-    return !r->needs_values;
+    if (trims) {
+        tf_hub_resume_trim(hub, r->cursor.channel, saved);
+    }
+    if (saved != r->receipts.first || saved > stored->first) {
+        r->save_at = is_overdue ? now + SAVE_AGAIN_AFTER : r->save_at;
+        *deadline = tf_time_min(*deadline, r->save_at);
+    }
+    return moves || trims;
+}
+
+/* A receipt covers many messages, and QoS 1 allows that a crash repeats some. True: it has used the hub. */
+static bool save_progress(tf_mqtt_resend *r, const tf_store_channel *stored, tf_time now, tf_time *deadline)
+{
+    const bool may_wait = !r->is_draining && !is_idle(r) && r->queue.launched < TF_MQTT_UNSAVED_MAX / 2;
+    const bool has_sent = tf_mqtt_receipts_save(&r->receipts, may_wait ? r->growing : 0, now, deadline);
+    return save_cursor(r, stored, now, deadline) || has_sent;
+}
+
+static void take_counts(tf_mqtt_resend *r)
+{
+    r->counts.sent += r->queue.delivered;
+    count_expired(r, r->queue.expired);
+    count_lost(r, r->past_limits, tf_slice_str("a limit of the channel that they came from"));
+    r->queue.delivered = r->queue.expired = r->past_limits = 0;
+    if (!tf_mqtt_resend_is_busy(r)) {
+        r->queue.launched = r->queue.sent_count;
+    }
+}
+
+bool tf_mqtt_resend_run(tf_mqtt_resend *r, tf_time now, bool is_online, tf_time *deadline)
+{
+    tf_store_channel stored;
+    const tf_err err = find_channel(r, &stored);
+    if (err != TF_OK && err != TF_ERR_CLOSED && now >= r->retry_at) {
+        fail_here(r, now, err);
+    }
+    if (now < r->retry_at) {
+        *deadline = tf_time_min(*deadline, r->retry_at);
+    }
+    if ((err != TF_OK && err != TF_ERR_CLOSED) || !follow_channel(r, err == TF_OK ? &stored : NULL)) {
+        return false;
+    }
+    bool has_worked = err == TF_OK && read_on(r, &stored, now, is_online);
+    if (err == TF_OK && r->scanned > stored.head) {
+        r->waiting->is_loading = false;
+        pass_trimmed(r, &stored);
+    }
+    if (!r->waiting->is_loading) {
+        plan_retries(r, now, is_online, deadline);
+    }
+    if (err == TF_OK && r->local == NULL && now >= r->retry_at) {
+        subscribe(r, now);
+        has_worked = true;
+    }
+    has_worked = (err == TF_OK && save_progress(r, &stored, now, deadline)) || has_worked;
+    take_counts(r);
+    return has_worked;
+}
+
+void tf_mqtt_resend_drain(tf_mqtt_resend *r)
+{
+    r->is_draining = true;
+}
+
+bool tf_mqtt_resend_is_busy(const tf_mqtt_resend *r)
+{
+    return !tf_mqtt_receipts_are_saved(&r->receipts) ||
+           (r->cursor.value.channel != 0 && saved_position(r) != r->receipts.first);
+}
+
+uint64_t tf_mqtt_resend_unsaved(const tf_mqtt_resend *r)
+{
+    return r->queue.launched;
 }
 
 /* -- status -------------------------------------------------------------------------------------------------------- */
 
-bool tf_mqtt_resend_has_request(const tf_mqtt_resend *r)
-{
-    return r->progress->done < r->serving;
-}
-
 uint64_t tf_mqtt_resend_backlog(const tf_mqtt_resend *r)
 {
     tf_store_channel stored;
-    if (r->progress == NULL || r->progress->known == 0 || !find_channel(r, &stored)) {
+    if (find_channel(r, &stored) != TF_OK || stored.number != r->cursor.value.channel) {
         return 0;
     }
-    const uint64_t end = stored.head + 1;
-    return tf_mqtt_receipts_count_open(&r->receipts, end - tf_follower_backlog(r->progress, stored.first, end), end);
+    return tf_mqtt_receipts_count_open(&r->receipts, stored.first, stored.head + 1);
 }
 
-uint64_t tf_mqtt_resend_lost(const tf_mqtt_resend *r)
+void tf_mqtt_resend_report(const tf_mqtt_resend *r, tf_bridge_status *status)
 {
-    return r->lost;
+    tf_bridge_counts *counts = &status->counts[TF_BRIDGE_PUSH];
+    counts->sent += r->counts.sent;
+    counts->expired += r->counts.expired;
+    counts->lost += r->counts.lost;
+    tf_mqtt_problem_report(&r->problem, channel_of(r), status);
 }

@@ -38,22 +38,14 @@ static tf_mqtt_broker *listener_of(const tf_mqtt_bridge_context *context)
     return server != NULL && tf_mqtt_server_is_running(server) ? &server->broker : NULL;
 }
 
-bool tf_mqtt_values_is_cleared(const tf_mqtt_bridge_context *context, tf_slice topic)
+bool tf_mqtt_values_is_overtaken(const tf_mqtt_bridge_context *context, const tf_mqtt_outgoing *message)
 {
-    const tf_mqtt_broker *listener = listener_of(context);
-    tf_mqtt_retained_message current;
-    return listener != NULL && !tf_mqtt_retained_find_sent(listener->retained, topic, 0, &current);
-}
-
-bool tf_mqtt_values_is_overtaken(const tf_mqtt_bridge_context *context, tf_slice channel,
-                                 const tf_mqtt_outgoing *message)
-{
+    const tf_slice channel = tf_slice_str(message->source);
     const tf_mqtt_broker *listener = tf_mqtt_routes_have_past(context->routes) ? listener_of(context) : NULL;
     if (listener == NULL || tf_mqtt_retained_position(listener->retained, channel) <= message->seq) {
         return false;
     }
-    const tf_slice topic =
-        tf_slice_of(message->topic.data + message->prefix_len, message->topic.len - message->prefix_len);
+    const tf_slice topic = tf_mqtt_outgoing_local_topic(message);
     tf_mqtt_retained_message current;
     if (tf_mqtt_retained_find_sent(listener->retained, topic, 0, &current)) {
         return !tf_slice_eq(current.channel, channel);

@@ -8,13 +8,8 @@
 
 typedef struct tf_mqtt_values tf_mqtt_values;
 
-/* True if the relay has a listener, and that has no retained message for the topic. Without a listener, the search finds
- * the message that has cleared a topic. */
-bool tf_mqtt_values_is_cleared(const tf_mqtt_bridge_context *context, tf_slice topic);
-
 /* True if the topic of this retained message has moved to another channel, and the listener has since seen it change. */
-bool tf_mqtt_values_is_overtaken(const tf_mqtt_bridge_context *context, tf_slice channel,
-                                 const tf_mqtt_outgoing *message);
+bool tf_mqtt_values_is_overtaken(const tf_mqtt_bridge_context *context, const tf_mqtt_outgoing *message);
 /* True while the listener has not read enough to tell. */
 bool tf_mqtt_values_are_behind(const tf_mqtt_bridge_context *context);
 

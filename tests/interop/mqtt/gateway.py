@@ -108,6 +108,10 @@ class Gateway(bridged.Relay):
         before = self.retries()
         self.pass_time_until(lambda: self.retries() > before or self.bridge()["broker"]["refused_waiting"] == 0)
 
+    def await_waiting(self, count: int) -> None:
+        """Returns when retries have left so many set-aside messages."""
+        self.pass_time_until(lambda: self.bridge()["broker"]["refused_waiting"] == count)
+
     def restart(self) -> None:
         if self.is_durable:
             self.stop()
