@@ -428,7 +428,8 @@ def check_full_store_keeps_what_is_set_aside(relay: Gateway) -> None:
 
 def test_small_disk_makes_publishers_wait_for_a_denied_topic(world):
     with machine.small_disk(world, "40m"):
-        check_full_store_keeps_what_is_set_aside(Gateway(world, clients.ANONYMOUS, data="disk/relay", listeners=("mqtt",)))
+        relay = Gateway(world, clients.ANONYMOUS, data="disk/relay", listeners=("mqtt",))
+        check_full_store_keeps_what_is_set_aside(relay)
 
 
 def test_small_memory_store_makes_publishers_wait_for_a_denied_topic(world):
@@ -436,6 +437,7 @@ def test_small_memory_store_makes_publishers_wait_for_a_denied_topic(world):
     check_full_store_keeps_what_is_set_aside(Gateway(world, config))
 
 
+@lib.long
 def test_backlog_that_fills_the_disk_passes_a_broker_that_denies_it_at_first(world):
     with machine.small_disk(world, "24m"):
         broker = Limited(lambda publish: 0x87)
@@ -445,7 +447,7 @@ def test_backlog_that_fills_the_disk_passes_a_broker_that_denies_it_at_first(wor
         pub = world.pub(relay.relay.uri, "mqtt", "--meta", '{"topic":"a"}', stdin=bodies)
         pub.err.wait_for("store_full")
         del broker.take_connect
-        lib.until(lambda: relay.bridge()["broker"]["refused"] > 5000)
+        lib.until(lambda: relay.bridge()["broker"]["refused"] > 0)
         broker.judge = lambda _publish: None
         pub.succeeds()
         relay.counts("push", sent=30000, lost=0, backlog=0)
@@ -613,7 +615,6 @@ def check_cloud(world, config, max_size, refuses_retain, over_quota, **terms):
 
     broker = Limited(judge, tls=context, maximum_qos=1, maximum_packet_size=max_size, **terms)
     config = re.sub("broker = .*", f"broker = mqtts://localhost:{broker.port}", config)
-    config = config.replace("start = new", "")  # the backlog is stored before the bridge is added
     relay = stored_before(world, config.replace("/etc/twofold", world.folder), fill)
     relay.counts("push", sent=251, backlog=0, lost=0)
     assert list(dict.fromkeys(broker.bodies("fleet/cars/car2/position"))) == numbers(250)

@@ -611,10 +611,9 @@ void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *o
     tf_mqtt_problem_report(&bridge->filter_refusal, bridge->context.settings->uri, out);
 }
 
-bool tf_mqtt_bridge_has_left(const tf_mqtt_bridge *bridge, tf_slice channel)
+bool tf_mqtt_bridge_has_all_lanes(const tf_mqtt_bridge *bridge)
 {
-    const bool is_aside = tf_slice_eq(channel, tf_slice_str(bridge->context.settings->refused_channel));
-    return !is_aside && tf_mqtt_push_has_all_lanes(bridge->push);
+    return tf_mqtt_push_has_all_lanes(bridge->push);
 }
 
 bool tf_mqtt_bridge_next_channel(const tf_mqtt_bridge *bridge, const void **position, tf_bridge_channel *out)

@@ -41,7 +41,7 @@ tf_mqtt_bridge_counters tf_mqtt_bridge_get_counters(const tf_mqtt_bridge *bridge
 /* Like tf_bridge_get_status and tf_bridge_next_channel. */
 void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *out);
 bool tf_mqtt_bridge_next_channel(const tf_mqtt_bridge *bridge, const void **position, tf_bridge_channel *out);
-/* See tf_bridge_view. */
-bool tf_mqtt_bridge_has_left(const tf_mqtt_bridge *bridge, tf_slice channel);
+/* False: it may push a channel that it does not list. */
+bool tf_mqtt_bridge_has_all_lanes(const tf_mqtt_bridge *bridge);
 
 #endif

@@ -216,7 +216,8 @@ static bool next_channel(const void *bridge, const void **position, tf_bridge_ch
 static bool has_left(const void *bridge, tf_slice channel)
 {
     const entry *e = bridge;
-    return e->bridge != NULL && tf_mqtt_bridge_has_left(e->bridge, channel);
+    (void)channel;
+    return e->bridge != NULL && tf_mqtt_bridge_has_all_lanes(e->bridge);
 }
 
 /* One that is not running, as at most relays of a shared store, has only its rules to tell. Where they
@@ -226,8 +227,10 @@ static bool may_push(const void *bridge, tf_slice channel)
     const entry *e = bridge;
     const tf_mqtt_routes *routes = e->all->routes;
     size_t route = 0;
-    if (e->bridge != NULL || !is_bound(e) || !tf_mqtt_routes_are_ready(routes) ||
-        tf_slice_eq(channel, tf_slice_str(e->settings->refused_channel))) {
+    if (tf_slice_eq(channel, tf_slice_str(e->settings->refused_channel))) { /* it is trimmed up to the cursor */
+        return true;
+    }
+    if (e->bridge != NULL || !is_bound(e) || !tf_mqtt_routes_are_ready(routes)) {
         return !has_left(bridge, channel);
     }
     return tf_mqtt_routes_find_channel(routes, channel, &route) &&
