@@ -40,7 +40,11 @@ void tf_release_command(const tf_front_host *host, const tf_unread_reader *reade
     const bool is_known = path != NULL && can_be_quoted(path) && reader->state != TF_UNREAD_ELSEWHERE;
     (void)snprintf(data, sizeof(data), "%s", is_known ? path : "DIR");
     free(path);
-    if (reader->kind == TF_CLAIM_PUSH) {
+    const bool is_set_aside = strncmp(reader->channel, TF_MQTT_REFUSED_STEM, strlen(TF_MQTT_REFUSED_STEM)) == 0;
+    if (reader->kind == TF_CLAIM_PUSH && is_set_aside) {
+        (void)snprintf(out, TF_LOG_VALUE_MAX,
+                       "twofold channel delete URI %s  # only if the broker will never take them", reader->channel);
+    } else if (reader->kind == TF_CLAIM_PUSH) {
         (void)snprintf(out, TF_LOG_VALUE_MAX, "twofold reload --data '%s'  # first remove the push from the bridge %s",
                        data, reader->name);
     } else if (reader->kind == TF_CLAIM_MEMBER && reader->name[0] == '\0') {

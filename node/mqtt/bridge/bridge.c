@@ -58,6 +58,7 @@ struct tf_mqtt_bridge {
     tf_mqtt_problem filter_refusal;
     tf_mqtt_problem message_refusal; /* the broker has taken no message since */
     char offline_because[TF_WHY_MAX];
+    char last_refusal[TF_WHY_MAX];
     bool overlaps; /* a pull may match what a push sends */
     uint64_t sessions_lost;
     uint64_t lowered_filters;
@@ -177,9 +178,11 @@ static void on_refused(void *ctx, const tf_mqtt_outgoing *message, tf_mqtt_stall
     TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_refused", tf_log_str("source", message->source),
                        tf_log_uint("seq", message->seq), tf_log_bytes("topic", message->topic),
                        tf_log_str("reason", reason), tf_log_str("moved_to", context->settings->refused_channel));
+    tf_mqtt_refusal_describe(message, kind, cause, bridge->last_refusal);
     const bool holds_topic = message->retry == TF_MQTT_RETRY_NONE && cause->reason != TF_MQTT_PACKET_TOO_LARGE;
     if (holds_topic && !tf_mqtt_problem_is_set(&bridge->message_refusal)) {
-        tf_mqtt_problem_set_refusal(&bridge->message_refusal, context, context->settings->uri, message, kind, cause);
+        tf_mqtt_problem_set(&bridge->message_refusal, context, context->settings->uri, tf_mqtt_stall_code(kind),
+                            bridge->last_refusal);
     }
 }
 
@@ -542,16 +545,22 @@ bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
     if (bridge->socket == NULL && bridge->drain_by == TF_NEVER && now >= bridge->dial_at) {
         dial(bridge, now);
     }
+    const bool was_online = bridge->is_online;
     if (bridge->socket != NULL) {
         receive(bridge, now);
     }
     if (bridge->drain_by != TF_NEVER && (now >= bridge->drain_by || tf_mqtt_protocol_is_idle(bridge->protocol))) {
         disconnect(bridge, now);
     }
-    bool has_worked = run_push(bridge, now, deadline);
+    /* A broker with a small window is idle until the next messages come, so they go before the rest of the work. */
+    bool has_worked = was_online && bridge->is_online && transmit(bridge, now);
+    has_worked = run_push(bridge, now, deadline) || has_worked;
     if (bridge->is_open) {
         has_worked = transmit(bridge, now) || has_worked;
         has_worked = run_push(bridge, now, deadline) || has_worked;
+        if (tf_mqtt_outflow_waiting_since(bridge->outflow) != TF_NEVER) {
+            tf_mqtt_socket_expect_more(bridge->socket);
+        }
     }
     report_counts(bridge, now, deadline);
     *deadline = tf_time_min(*deadline, next_deadline(bridge, now));
@@ -579,6 +588,11 @@ bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge)
 bool tf_mqtt_bridge_is_online(const tf_mqtt_bridge *bridge)
 {
     return bridge->is_online;
+}
+
+const char *tf_mqtt_bridge_last_refusal(const tf_mqtt_bridge *bridge)
+{
+    return bridge->last_refusal;
 }
 
 tf_mqtt_bridge_counters tf_mqtt_bridge_get_counters(const tf_mqtt_bridge *bridge)

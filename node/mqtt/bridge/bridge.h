@@ -37,6 +37,8 @@ void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, tf_time qos2_limi
 bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge);
 
 bool tf_mqtt_bridge_is_online(const tf_mqtt_bridge *bridge);
+/* Of a message that was set aside, in printable ASCII. Empty: there was none. */
+const char *tf_mqtt_bridge_last_refusal(const tf_mqtt_bridge *bridge);
 tf_mqtt_bridge_counters tf_mqtt_bridge_get_counters(const tf_mqtt_bridge *bridge);
 /* Like tf_bridge_get_status and tf_bridge_next_channel. */
 void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *out);

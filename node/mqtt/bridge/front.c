@@ -483,7 +483,8 @@ void tf_mqtt_bridges_add_status(const tf_front_host *host, size_t at, json_t *st
 {
     const bridges *b = tf_fronts_find(host, &tf_mqtt_bridges_front);
     const entry *e = b->views[at].bridge;
-    json_t *members = json_pack("{ss}", "refused_channel", e->settings->refused_channel);
+    json_t *members = json_pack("{ssss}", "refused_channel", e->settings->refused_channel, "last_refusal",
+                                e->bridge != NULL ? tf_mqtt_bridge_last_refusal(e->bridge) : "");
     for (size_t i = 0; i < COUNTERS; i++) {
         (void)json_object_set_new(members, counters[i].member, json_integer((json_int_t)value_of(e, &counters[i])));
     }

@@ -43,13 +43,18 @@ static const char *const stalls[][2] = {
     [TF_MQTT_STALL_CLOSES] = {"disconnects", "the connection ends each time it is sent"},
     [TF_MQTT_STALL_THROTTLED] = {"refused", "the broker refuses it"}};
 
-void tf_mqtt_problem_set_refusal(tf_mqtt_problem *problem, const tf_mqtt_bridge_context *context, const char *source,
-                                 const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause)
+void tf_mqtt_refusal_describe(const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause,
+                              char out[TF_WHY_MAX])
 {
-    char reason[TF_WHY_MAX];
-    (void)tf_why(reason, "seq %" PRIu64 ", topic %s: %s", message->seq, tf_quote(message->topic).text, stalls[kind][1]);
-    tf_mqtt_cause_append(cause, reason);
-    tf_mqtt_problem_set(problem, context, source, tf_slice_str(stalls[kind][0]), reason);
+    char text[TF_WHY_MAX];
+    (void)tf_why(text, "seq %" PRIu64 ", topic %s: %s", message->seq, tf_quote(message->topic).text, stalls[kind][1]);
+    tf_mqtt_cause_append(cause, text);
+    tf_bridge_reason_set(out, tf_slice_str(text));
+}
+
+tf_slice tf_mqtt_stall_code(tf_mqtt_stall_kind kind)
+{
+    return tf_slice_str(stalls[kind][0]);
 }
 
 const char *tf_mqtt_stall_text(tf_mqtt_stall_kind kind)

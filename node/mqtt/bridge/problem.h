@@ -19,14 +19,15 @@ static inline bool tf_mqtt_problem_is_set(const tf_mqtt_problem *problem)
 void tf_mqtt_problem_set(tf_mqtt_problem *problem, const tf_mqtt_bridge_context *context, const char *source,
                          tf_slice code, const char *reason);
 void tf_mqtt_problem_clear(tf_mqtt_problem *problem, const tf_mqtt_bridge_context *context, const char *source);
-/* Like tf_mqtt_problem_set, for a message that the broker refuses. */
-void tf_mqtt_problem_set_refusal(tf_mqtt_problem *problem, const tf_mqtt_bridge_context *context, const char *source,
-                                 const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause);
 /* Counts it, if it is set. The first one gives the status its reason. */
 void tf_mqtt_problem_report(const tf_mqtt_problem *problem, const char *source, tf_bridge_status *status);
 
-/* How status and the log describe a kind of refusal. */
+/* How status and the log name a kind of refusal. */
+tf_slice tf_mqtt_stall_code(tf_mqtt_stall_kind kind);
 const char *tf_mqtt_stall_text(tf_mqtt_stall_kind kind);
+/* Names the message and the cause, in printable ASCII. */
+void tf_mqtt_refusal_describe(const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause,
+                              char out[TF_WHY_MAX]);
 /* Appends the broker's explanation, if it gave one, to a text. */
 void tf_mqtt_cause_append(const tf_mqtt_cause *cause, char text[TF_WHY_MAX]);
 

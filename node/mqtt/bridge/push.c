@@ -597,10 +597,11 @@ static void describe_stall(const tf_mqtt_push *push, lane *l)
     if (queue->stall == TF_MQTT_STALL_NONE ||
         (queue->stall == TF_MQTT_STALL_THROTTLED && queue->failed_at < queue->stalled_at + QUOTA_IS_A_STALL)) {
         tf_mqtt_problem_clear(&l->at_broker, push->context, l->name);
-    } else {
-        tf_mqtt_problem_set_refusal(&l->at_broker, push->context, l->name, queue->stalled_on, queue->stall,
-                                    &queue->cause);
+        return;
     }
+    char reason[TF_WHY_MAX];
+    tf_mqtt_refusal_describe(queue->stalled_on, queue->stall, &queue->cause, reason);
+    tf_mqtt_problem_set(&l->at_broker, push->context, l->name, tf_mqtt_stall_code(queue->stall), reason);
 }
 
 /* Trimming or deleting the channel is how an operator gets past a message. */
@@ -640,7 +641,9 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
     const bool is_ending = l->state != LANE_OPEN || push->is_draining;
     const bool is_prompt =
         queue->delivered > 0 && (queue->priority != TF_PRIORITY_LOW || tf_hub_is_shared(push->context->view.hub));
-    const bool is_urgent = is_ending || (is_prompt && (is_empty(l) || queue->launched >= TF_MQTT_UNSAVED_MAX / 2));
+    const bool may_gather =
+        !is_empty(l) && queue->launched < TF_MQTT_UNSAVED_MAX / 2 && !tf_mqtt_outflow_has_open_qos2(push->outflow);
+    const bool is_urgent = is_ending || (is_prompt && !may_gather);
     if (queue->discarded > 0) {
         count_lost(push, l, queue->discarded, tf_slice_str("removed"));
     }

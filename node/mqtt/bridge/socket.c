@@ -26,6 +26,7 @@ struct tf_mqtt_socket {
     tf_connector *connector; /* while it dials */
     bool has_socket;
     bool is_ready; /* the socket has had an event */
+    bool has_read; /* since it last wrote */
     bool is_refusal;
     tf_socket socket;
     uint8_t *input;
@@ -197,6 +198,7 @@ static void read_input(tf_mqtt_socket *s, size_t needed)
     }
     size_t got = tf_socket_read(&s->socket, s->input + s->input_len, READ_SIZE);
     s->input_len += got;
+    s->has_read = s->has_read || got > 0;
     s->is_ready = false;
     if (s->socket.tls_error != NULL && s->socket.io.system_error == 0) {
         fail_tls(s, s->socket.tls_error);
@@ -248,6 +250,7 @@ void tf_mqtt_socket_consume(tf_mqtt_socket *s, size_t len)
 
 void tf_mqtt_socket_write(tf_mqtt_socket *s, tf_slice bytes)
 {
+    s->has_read = false;
     if (s->state == TF_MQTT_SOCKET_OPEN && evbuffer_add(s->socket.out, bytes.data, bytes.len) != 0) {
         fail_for_memory(s);
     }
@@ -263,6 +266,14 @@ void tf_mqtt_socket_flush(tf_mqtt_socket *s, bool is_reading)
     if (s->state == TF_MQTT_SOCKET_OPEN) {
         tf_socket_flush(&s->socket);
         tf_socket_watch(&s->socket, is_reading && output_len(s) < OUTPUT_MAX);
+    }
+}
+
+void tf_mqtt_socket_expect_more(tf_mqtt_socket *s)
+{
+    if (s->state == TF_MQTT_SOCKET_OPEN && s->has_read) {
+        s->has_read = false;
+        (void)tf_os->setsockopt(s->socket.io.fd, IPPROTO_TCP, TCP_QUICKACK, &(int){1}, sizeof(int));
     }
 }
 

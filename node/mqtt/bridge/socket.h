@@ -33,6 +33,9 @@ void tf_mqtt_socket_write(tf_mqtt_socket *s, tf_slice bytes);
 bool tf_mqtt_socket_has_room(const tf_mqtt_socket *s);
 /* Writes what it can, and waits for room and, if `is_reading`, for input. */
 void tf_mqtt_socket_flush(tf_mqtt_socket *s, bool is_reading);
+/* Further answers are due. Mosquitto holds them back until TCP has acknowledged the last, which takes 40 ms if nothing is
+ * written meanwhile. */
+void tf_mqtt_socket_expect_more(tf_mqtt_socket *socket);
 /* The bytes of output that the other side has not acknowledged. It makes a system call. */
 size_t tf_mqtt_socket_undelivered(const tf_mqtt_socket *s);
 
