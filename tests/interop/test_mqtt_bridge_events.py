@@ -109,10 +109,10 @@ class Subscriber:
 
 
 class SlowLink(BadLink):
-    """It delays the broker's packets, so that acks are in flight throughout a backlog."""
+    """It delays the broker's packets, so that acks are always in flight, and stops them while `gate` is held."""
 
     def __init__(self, broker: Broker) -> None:
-        self.loses_next_reply = False
+        self.gate, self.loses_next_reply = threading.Lock(), False
         super().__init__(broker, float("inf"))
 
     def carry(self, near: socket.socket, far: socket.socket) -> None:
@@ -122,6 +122,8 @@ class SlowLink(BadLink):
             source = select.select([near, far], [], [])[0][0]
             if source is far:
                 time.sleep(0.01)
+                with self.gate:
+                    pass
                 if self.loses_next_reply:
                     self.loses_next_reply = False
                     return
@@ -298,7 +300,8 @@ def window_of_one_carries_a_backlog_and_a_denied_topic(site: Site) -> None:
 def interrupt_backlog(site: Site, interrupt: Callable[[], None]) -> None:
     """Interrupts the bridge while it drains a backlog."""
     site.may_repeat = site.may_repeat or (1,)
-    site.send(ALL, 40)
+    with site.link.gate:
+        site.send(ALL, 40)
     site.wait_progress("cars/two")
     interrupt()
 
