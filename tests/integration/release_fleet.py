@@ -241,6 +241,9 @@ class Fleet:
         self.enroll(tickets["open"], "bob").ends(lib.OK)
         self.client("channel", "trim", "bob", "fleet/data", "--before", "2").succeeds()
         assert listed("invites") == {}
+        # The depot lists a refused peer only after a delayed write to its store.
+        lib.until(lambda: sorted(row["name"] for row in self.depot.status()["fleet"]["refused"]),
+                  lambda names: names == ["stolen", "van"])
 
     def resume(self):
         depot, vehicle = self.depot, self.vehicle
