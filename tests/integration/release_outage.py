@@ -55,6 +55,10 @@ pull = cmd/{{self}} cmd
 PARKED_ROW = {"state": "offline", "backlog": 3, "stalled": True, "lost": 7, "waiting": 2, "store": "ok"}
 
 
+def deny_one_topic(publish: Any) -> int | None:
+    return NOT_AUTHORIZED if publish.topic == "cloud/denied" else None
+
+
 class Outage:
     """The operator has the default key, the remote "depot" and the vehicles' release. The broker is a mock."""
 
@@ -170,7 +174,7 @@ class Outage:
     def fill_set_aside(self) -> None:
         """The broker has refused three messages. The first was sent again on request, and two wait."""
         def refuse(*bodies: str) -> None:
-            self.broker.judge = lambda publish: NOT_AUTHORIZED if publish.topic == "cloud/denied" else None
+            self.broker.judge = deny_one_topic
             self.depot.send("cloud/denied", *bodies, content_type="text/plain")
             self.depot.send("cloud/allowed", "after " + bodies[-1])
             self.broker.wait_for("after " + bodies[-1])
@@ -225,6 +229,7 @@ class Outage:
 
     def check_set_aside(self) -> None:
         self.wait_set_aside(2)
+        self.broker.judge = lambda _publish: None
         self.client("pub", "depot", REFUSED, "resend").succeeds()
         self.wait_set_aside(0)
         self.depot.send("cloud/allowed", "last")
@@ -233,10 +238,10 @@ class Outage:
         assert self.broker.taken[0].properties == {"content_type": "text/plain"}
 
     def resume(self) -> None:
-        self.broker.judge = lambda _publish: None
+        self.broker.judge = deny_one_topic  # a bridge retries as soon as it starts
         self.broker.taken.clear()
         self.depot.start()
-        self.check_set_aside()  # before the bridge retries them by itself
+        self.check_set_aside()
         self.check_fleet_table()
         self.check_positions()
         self.check_pattern_cursor()
