@@ -257,6 +257,26 @@ def test_backup_knows_a_renamed_section(world):
     assert restored.bridge()["broker"]["refused_channel"] == "mqtt-refused/cloud"
 
 
+@postgres.with_servers
+def test_bridges_of_two_stores_continue_in_one_database(world, start):
+    broker, url = Broker(world), start("fsync = off").url
+    pulling = section(broker, "pull = down/#\nclient_id = depot", name="a")  # the default changes with the store
+    pushing = section(broker, "push = up", name="b")
+    first = bridged.Relay(world, pulling, data="first")
+    await_subscription(first, broker)
+    first.channel("delete", "mqtt")  # only one store may have a channel of that name
+    second = bridged.Relay(world, pushing, data="second")
+    deliver(second, broker, "1")
+    for relay in first, second:
+        relay.stop()
+        world.twofold("store", "copy", "--data", relay.data, url).succeeds()
+    broker.command("waits")
+    first.configure(f"kind = postgres\nurl = {url}\n" + pushing + pulling)
+    first.start()
+    await_commands(first, ["waits"])
+    deliver(first, broker, "2")
+
+
 def test_section_renamed_on_a_full_disk_continues(world):
     with machine.small_disk(world, "16m"):
         relay, broker = start_site(world, "", data="disk/relay")
@@ -319,6 +339,30 @@ def upgraded_section_without_a_ledger_ignores_that_of_a_former_name(world, store
     os.unlink(world.path("relay/mqtt-bridge-cloud"))
     relay.start()
     deliver(relay, broker, "3")
+
+
+@lib.long
+@postgres.with_servers
+def test_bridge_passes_between_the_releases_during_a_rolling_upgrade(world, start):
+    broker = Broker(world)
+    config = f"kind = postgres\nurl = {start('fsync = off').url}\n" + section(broker, RULES)
+    with last_release(world):
+        old = bridged.Relay(world, config, data="old")
+    await_subscription(old, broker)
+    new = bridged.Relay(world, config, data="new")
+    new.bridge(STANDING_BY)
+    deliver(old, broker, "1")
+    old.stop()
+    broker.command("for the new relay")
+    deliver(new, broker, "2")
+    await_commands(new, ["for the new relay"])
+    with last_release(world):
+        old.start()
+    old.bridge(STANDING_BY)
+    new.stop()
+    broker.command("for the old relay")
+    deliver(old, broker, "3")
+    await_commands(old, ["for the new relay", "for the old relay"])
 
 
 releases.allow_build_time({name: test for name, test in globals().items() if "upgrade" in name})

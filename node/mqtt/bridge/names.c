@@ -83,8 +83,11 @@ static void on_settled(void *ctx)
 tf_mqtt_names *tf_mqtt_names_new(const tf_mqtt_bridge_context *context)
 {
     tf_mqtt_names *names = calloc(1, sizeof(*names));
-    const tf_table_node_config config = {
-        .name = "$brokers", .rules = {.apply = apply}, .answered = on_answered, .settled = on_settled, .ctx = names};
+    const tf_table_node_config config = {.name = TF_BROKERS_TABLE,
+                                         .rules = {.apply = apply},
+                                         .answered = on_answered,
+                                         .settled = on_settled,
+                                         .ctx = names};
     if (names == NULL || tf_table_node_open(&names->table, context->host->node, &config) != TF_OK) {
         free(names);
         return NULL;

@@ -227,6 +227,8 @@ static tf_err copy_cursors(work *w, const tf_store_channel *channel, uint64_t id
                      "SELECT $1, * FROM unnest($2, $3, $4, $5, $6)");
 }
 
+/* `id` is 0 if the database keeps its own table of brokers. The copied bridges are then found by their ledgers and
+ * cursors, as after an upgrade from 0.8. */
 static tf_err add_channel(work *w, const tf_store_channel *channel, uint64_t *id)
 {
     PGresult *added = NULL;
@@ -246,17 +248,17 @@ static tf_err add_channel(work *w, const tf_store_channel *channel, uint64_t *id
                   &w->args, &added, w->why);
     *id = tf_pg_scalar(added);
     PQclear(added);
-    if (err == TF_OK && *id == 0 && tf_table_name_is_valid(channel->name)) {
+    if (err != TF_OK || *id != 0 || tf_slice_eq(channel->name, tf_slice_str(TF_BROKERS_TABLE))) {
+        return err;
+    }
+    if (tf_table_name_is_valid(channel->name)) {
         return tf_why(w->why,
                       "both stores have invitations or enrolled peers (the table %s), which cannot be merged; "
                       "nothing was copied",
                       tf_quote(channel->name).text);
     }
-    if (err == TF_OK && *id == 0) {
-        return tf_why(w->why, "the channel %s exists in the database already; nothing was copied",
-                      tf_quote(channel->name).text);
-    }
-    return err;
+    return tf_why(w->why, "the channel %s exists in the database already; nothing was copied",
+                  tf_quote(channel->name).text);
 }
 
 static tf_err copy_channel(work *w, const tf_store_channel *channel)
@@ -265,7 +267,10 @@ static tf_err copy_channel(work *w, const tf_store_channel *channel)
     uint64_t bytes = 0;
     w->copy->channels++;
     tf_err err = add_channel(w, channel, &id);
-    err = err == TF_OK ? tf_map_put(&w->ids, channel->number, id) : err;
+    if (err != TF_OK || id == 0) {
+        return err;
+    }
+    err = tf_map_put(&w->ids, channel->number, id);
     err = err == TF_OK ? copy_messages(w, channel, id, &bytes) : err;
     err = err == TF_OK ? copy_cursors(w, channel, id) : err;
     if (err != TF_OK) {
