@@ -399,9 +399,9 @@ def test_full_store_holds_back_the_broker(world):
 
 
 def check_closed_target(world, *options):
-    broker = clients.Mosquitto(world)
-    cloud = broker.raw("cloud").subscribe("up", qos=1)
     for version, qos, remedy in (5, 1, "delete"), (5, 2, "reload"), (4, 1, "restart"):
+        broker = clients.Mosquitto(world, name="mosquitto-" + remedy)  # at the same address, this would be a rename
+        cloud = broker.raw("cloud").subscribe("up", qos=1)
         name = "jobs-" + remedy
         config = (f'[topic "job/#"]\nchannel = {name}\n[topic "up"]\nchannel = up-{remedy}\n'
                   f'[topic "other"]\nchannel = other-{remedy}\n' +
@@ -438,7 +438,6 @@ def check_closed_target(world, *options):
         assert relay.stored(name) == numbers(5) + ["value", "next", "last"]
         assert relay.stored("other-" + remedy) == numbers(5)
         relay.stop()
-        cloud.publish("job/state", "", retain=True)
 
 
 def test_pull_into_a_closed_channel_waits_at_the_broker(world):
