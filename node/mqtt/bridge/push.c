@@ -639,8 +639,8 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
 {
     tf_mqtt_queue *queue = &l->queue;
     const bool is_ending = l->state != LANE_OPEN || push->is_draining;
-    const bool is_prompt =
-        queue->delivered > 0 && (queue->priority != TF_PRIORITY_LOW || tf_hub_is_shared(push->context->view.hub));
+    const bool limits_sending = tf_hub_is_shared(push->context->view.hub) && queue->launched > 0;
+    const bool is_prompt = limits_sending || (queue->delivered > 0 && queue->priority != TF_PRIORITY_LOW);
     const bool may_gather =
         !is_empty(l) && queue->launched < TF_MQTT_UNSAVED_MAX / 2 && !tf_mqtt_outflow_has_open_qos2(push->outflow);
     const bool is_urgent = is_ending || (is_prompt && !may_gather);
