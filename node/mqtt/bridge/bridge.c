@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "node/base/backoff.h"
-#include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/bridge/aside.h"
 #include "node/mqtt/bridge/echoes.h"
@@ -409,8 +408,12 @@ static void receive(tf_mqtt_bridge *bridge, tf_time now)
 /* While a shared store is down, the bridge loses its lease, and with it the progress that it could not save. */
 static uint64_t allowance_of(const tf_mqtt_bridge *bridge)
 {
+    const tf_store *store = bridge->context.view.store;
+    if (store->table->sharing == NULL) {
+        return UINT64_MAX;
+    }
     const uint64_t unsaved = tf_mqtt_push_unsaved(bridge->push) + tf_mqtt_resend_unsaved(bridge->resend);
-    return tf_hub_is_shared(bridge->context.view.hub) ? tf_excess(TF_MQTT_UNSAVED_MAX, unsaved) : UINT64_MAX;
+    return store->table->sharing->is_reachable(store->ctx) ? tf_excess(TF_MQTT_UNSAVED_MAX, unsaved) : 0;
 }
 
 /* True: more may be sent at once. */
@@ -545,16 +548,13 @@ bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
     if (bridge->socket == NULL && bridge->drain_by == TF_NEVER && now >= bridge->dial_at) {
         dial(bridge, now);
     }
-    const bool was_online = bridge->is_online;
     if (bridge->socket != NULL) {
         receive(bridge, now);
     }
     if (bridge->drain_by != TF_NEVER && (now >= bridge->drain_by || tf_mqtt_protocol_is_idle(bridge->protocol))) {
         disconnect(bridge, now);
     }
-    /* A broker with a small window is idle until the next messages come, so they go before the rest of the work. */
-    bool has_worked = was_online && bridge->is_online && transmit(bridge, now);
-    has_worked = run_push(bridge, now, deadline) || has_worked;
+    bool has_worked = run_push(bridge, now, deadline);
     if (bridge->is_open) {
         has_worked = transmit(bridge, now) || has_worked;
         has_worked = run_push(bridge, now, deadline) || has_worked;
