@@ -310,9 +310,28 @@ START_TEST(denied_topic_costs_little_and_returns_within_half_a_minute)
 }
 END_TEST
 
+START_TEST(topic_that_returns_brings_the_next_retry_of_the_others_forward)
+{
+    world *w = begin(1);
+    w->is_denied[0] = w->is_denied[1] = true;
+    w->messages[++w->published] = (message){.topic = 0, .qos = 1};
+    wait_for(w, 600 * TF_SECOND);
+    for (const uint64_t before = w->refused_bytes; w->refused_bytes == before;) {
+        step(w);
+    }
+    w->messages[++w->published] = (message){.topic = 1, .qos = 1};
+    wait_for(w, TF_SECOND / 2);
+    w->is_denied[0] = w->is_denied[1] = false;
+    wait_for(w, 4 * TF_SECOND);
+    check_arrivals(w);
+    stop(w);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {each_topic_arrives_once_and_in_order_past_messages_that_are_too_large,
-                                  denied_topic_costs_little_and_returns_within_half_a_minute, NULL};
+                                  denied_topic_costs_little_and_returns_within_half_a_minute,
+                                  topic_that_returns_brings_the_next_retry_of_the_others_forward, NULL};
     return tf_test_run("mqtt/waiting", tests);
 }

@@ -165,11 +165,14 @@ static void wake(tf_mqtt_waiting *w, topic *t)
 uint64_t tf_mqtt_waiting_wake(tf_mqtt_waiting *w, tf_time now, tf_time *deadline)
 {
     uint64_t lowest = NONE;
+    if (w->has_recovered) {
+        w->wake_at = tf_time_min(w->wake_at, now + PAUSE_LEAST);
+    }
     if (now >= w->wake_at) {
         tf_time earliest = TF_NEVER;
         for (topic *t = next_in(&w->resting, NULL), *next = NULL; t != NULL; t = next) {
             next = next_in(&w->resting, t);
-            if (now >= t->retry_at && t->queued == 0) {
+            if ((w->has_recovered || now >= t->retry_at) && t->queued == 0) {
                 wake(w, t);
                 lowest = tf_min(lowest, t->next);
             } else {
@@ -177,6 +180,7 @@ uint64_t tf_mqtt_waiting_wake(tf_mqtt_waiting *w, tf_time now, tf_time *deadline
             }
         }
         w->wake_at = tf_time_max(earliest, now + PAUSE_LEAST);
+        w->has_recovered = false;
     }
     *deadline = tf_time_min(*deadline, w->wake_at);
     return lowest;
@@ -364,6 +368,7 @@ void tf_mqtt_waiting_note_accepted(tf_mqtt_waiting *w, const tf_mqtt_outgoing *m
     }
     leave_queue(t, message, FLOWING);
     if (t->first > message->seq) { /* a further refusal is a new one */
+        w->has_recovered = w->has_recovered || t->refused_at != 0;
         t->refused_at = 0;
         return;
     }

@@ -22,6 +22,7 @@ typedef struct tf_mqtt_waiting {
     tf_list resting; /* until their next retry */
     tf_list active;
     tf_time wake_at;
+    bool has_recovered; /* the broker has taken a topic again, so it may take the others too */
 } tf_mqtt_waiting;
 
 typedef enum tf_mqtt_turn {
