@@ -445,8 +445,8 @@ START_TEST(outflow_dials_a_few_times_for_each_topic_while_a_closing_broker_refus
         for (unsigned count = 1; count <= CLOSER_QUEUES; count++) {
             closer c = {.reason = reasons[i], .queue_count = count, .topics = "AB", .ends_at = TEN_MINUTES};
             closer_run(&c);
-            ck_assert_uint_le(c.dials, 1 + 8 * count);
-            ck_assert_uint_eq(c.aside, c.seconds * count);
+            ck_assert_uint_le(c.dials, 1 + 8 * (uint64_t)count);
+            ck_assert_uint_eq(c.aside, (uint64_t)c.seconds * count);
         }
     }
 }
