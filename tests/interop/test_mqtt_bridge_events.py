@@ -259,9 +259,13 @@ def right_returns_while_its_topic_keeps_sending(site: Site) -> None:
 
 
 def rights_change_with_messages_in_flight(site: Site) -> None:
-    for topics in CARS, ALL, [], ALL, DOORS, ALL:
+    """A right returns only when the refusals have arrived, since a message in flight could otherwise pass them."""
+    for topics in CARS, [], DOORS:
         site.send(ALL, 10)
         site.broker.allow_only(topics)
+        site.send(ALL, 10)
+        site.relay.counts("push", backlog=0)
+        site.broker.allow_only(ALL)
 
 
 def check_oversized(site: Site, raise_limit: Callable[[], None]) -> None:

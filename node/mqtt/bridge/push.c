@@ -20,6 +20,7 @@
 #define RELOAD_AFTER (2 * TF_SECOND)         /* when there was no memory for a lane */
 #define CONFIRM_AFTER (3 * TF_HUB_DEFER_MAX) /* under steady traffic, another commit has taken the cursor along */
 #define CONFIRM_BUSY_AFTER (10 * TF_MS)      /* a commit for each ack would slow down a backlog */
+#define CONFIRM_SHARED_EVERY (TF_MQTT_UNSAVED_MAX / 3) /* so sending continues during the commit */
 #define STALL_CHECK_EVERY TF_SECOND
 #define SAVE_AGAIN_AFTER TF_SECOND
 #define VALUES_POLL (100 * TF_MS)        /* nothing announces that the listener has caught up */
@@ -60,6 +61,7 @@ typedef struct lane {
     tf_time retry_at;
     tf_time confirm_at; /* TF_NEVER: the cursor is up to date */
     tf_time save_at;
+    uint64_t unconfirmed; /* messages that were delivered since the last confirmation */
     tf_follower progress;
     tf_mqtt_problem at_broker;
     tf_mqtt_problem at_store;
@@ -641,8 +643,9 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
     const bool is_ending = l->state != LANE_OPEN || push->is_draining;
     const bool limits_sending = tf_hub_is_shared(push->context->view.hub) && queue->launched > 0;
     const bool is_prompt = limits_sending || (queue->delivered > 0 && queue->priority != TF_PRIORITY_LOW);
-    const bool may_gather =
-        !is_empty(l) && queue->launched < TF_MQTT_UNSAVED_MAX / 2 && !tf_mqtt_outflow_has_open_qos2(push->outflow);
+    l->unconfirmed += queue->delivered;
+    const bool is_window_due = limits_sending && (queue->sent_count == 0 || l->unconfirmed >= CONFIRM_SHARED_EVERY);
+    const bool may_gather = !is_empty(l) && !is_window_due && !tf_mqtt_outflow_has_open_qos2(push->outflow);
     const bool is_urgent = is_ending || (is_prompt && !may_gather);
     if (queue->discarded > 0) {
         count_lost(push, l, queue->discarded, tf_slice_str("removed"));
@@ -667,6 +670,7 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
         return false;
     }
     l->confirm_at = TF_NEVER;
+    l->unconfirmed = 0;
     tf_list_remove(&l->cursor.in_hub);
     return !tf_lazy_cursor_is_stored(push->context->view.hub, &l->cursor) &&
            tf_local_confirm(l->local, l->progress.done - 1) == TF_OK; /* a failure only causes resends */
