@@ -49,8 +49,9 @@ typedef struct tf_mqtt_queue {
     tf_time stalled_at; /* the first of the failures */
     tf_time failed_at;  /* the last */
     unsigned failures;
-    uint64_t launched; /* this and the next three count messages; the owner may lower them */
+    uint64_t launched; /* this and the next four count messages; the owner may lower them */
     uint64_t delivered;
+    uint64_t set_aside; /* and stored */
     uint64_t expired;
     uint64_t discarded;
 } tf_mqtt_queue;

@@ -636,23 +636,34 @@ static void move_cursor(const tf_mqtt_push *push, lane *l, tf_time now)
     tf_lazy_cursor_moved(push->context->view.hub, &l->cursor, false);
 }
 
+/* The longest that the lane's latest progress may wait for its commit. */
+static tf_time patience_of(const tf_mqtt_push *push, const lane *l)
+{
+    const tf_mqtt_queue *queue = &l->queue;
+    const bool limits_sending = tf_hub_is_shared(push->context->view.hub) && queue->launched > 0;
+    const bool has_news = queue->delivered + queue->set_aside > 0 && queue->priority != TF_PRIORITY_LOW;
+    if (l->state != LANE_OPEN || push->is_draining) {
+        return 0;
+    }
+    if (!limits_sending && !has_news) {
+        return CONFIRM_AFTER;
+    }
+    const bool needs_window = limits_sending && (queue->sent_count == 0 || l->unconfirmed >= CONFIRM_SHARED_EVERY);
+    return is_empty(l) || needs_window || tf_mqtt_outflow_has_open_qos2(push->outflow) ? 0 : CONFIRM_BUSY_AFTER;
+}
+
 /* True: it has asked the hub. */
 static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
 {
     tf_mqtt_queue *queue = &l->queue;
-    const bool is_ending = l->state != LANE_OPEN || push->is_draining;
-    const bool limits_sending = tf_hub_is_shared(push->context->view.hub) && queue->launched > 0;
-    const bool is_prompt = limits_sending || (queue->delivered > 0 && queue->priority != TF_PRIORITY_LOW);
     l->unconfirmed += queue->delivered;
-    const bool is_window_due = limits_sending && (queue->sent_count == 0 || l->unconfirmed >= CONFIRM_SHARED_EVERY);
-    const bool may_gather = !is_empty(l) && !is_window_due && !tf_mqtt_outflow_has_open_qos2(push->outflow);
-    const bool is_urgent = is_ending || (is_prompt && !may_gather);
+    const tf_time patience = patience_of(push, l);
     if (queue->discarded > 0) {
         count_lost(push, l, queue->discarded, tf_slice_str("removed"));
     }
     push->counts.sent += queue->delivered;
     count_expired(push, l, queue->expired);
-    queue->delivered = queue->expired = queue->discarded = 0;
+    queue->delivered = queue->set_aside = queue->expired = queue->discarded = 0;
     uint64_t oldest = TF_FOLLOWER_NONE;
     (void)tf_mqtt_queue_oldest(queue, &oldest);
     if (tf_follower_advance(&l->progress, oldest < l->progress.read ? oldest : l->progress.read)) {
@@ -663,10 +674,10 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
         l->gap_end = 0;
         push->has_gap = true;
     }
-    if (is_prompt && l->confirm_at != TF_NEVER) {
-        l->confirm_at = tf_time_min(l->confirm_at, now + CONFIRM_BUSY_AFTER);
+    if (l->confirm_at != TF_NEVER) {
+        l->confirm_at = tf_time_min(l->confirm_at, now + patience);
     }
-    if (l->confirm_at == TF_NEVER || (!is_urgent && now < l->confirm_at)) {
+    if (now < l->confirm_at) {
         return false;
     }
     l->confirm_at = TF_NEVER;
