@@ -41,7 +41,7 @@ typedef struct tf_room_plan {
     uint64_t headroom;    /* that the room is compared with; less than tf_room_headroom on a disk full of other files */
     uint64_t large_above; /* a channel with more bytes that cannot be deleted is large */
     uint64_t taken;       /* from all channels */
-    uint64_t left;        /* what could also have been taken, without the last resort */
+    uint64_t left;        /* what could also have been taken */
     bool wants_space;
     bool is_exhausted; /* deleting messages is not enough, so keys should go too */
 } tf_room_plan;
