@@ -127,7 +127,7 @@ def test_broker_that_refuses_everything_gets_one_message_of_each_topic_at_a_retr
     relay.counts("push", sent=6000, backlog=0, lost=0)
     relay.bridge(state="running")
     assert broker.bodies("a") == broker.bodies("b") == numbers(3000)
-    lib.until(lambda: relay.stored(REFUSED) == [])
+    lib.until(lambda: relay.admin.status("?match=" + REFUSED)["channels"][0]["messages"] == 0)
 
 
 def test_busy_topic_returns_to_its_own_channel(world):
