@@ -4,7 +4,7 @@
 
 #include "proto/types.h"
 
-#define TF_TRAFFIC_RULES_MAX 1024u
+#define TF_TRAFFIC_RULES_MAX 2048u
 
 /* Zeroed: no rules. */
 typedef struct tf_traffic_rules {

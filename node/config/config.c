@@ -72,6 +72,7 @@ void tf_config_free(tf_config *config)
             tf_config_list_clear((void *)((uint8_t *)config + key->offset));
         }
     }
+    free(config->traffic);
     free(config->channels);
     free(config->peers);
     free(config);
@@ -118,6 +119,17 @@ const tf_config_channel *tf_config_section_of(const tf_config *config, const cha
         }
     }
     return &none;
+}
+
+const tf_traffic_rule *tf_config_metered_rule_of(const tf_config *config, tf_slice channel)
+{
+    for (size_t i = 0; i < config->traffic_count; i++) {
+        const tf_traffic_rule *rule = &config->traffic[i];
+        if (rule->has_unmetered_only && tf_rule_pattern_matches(rule->pattern, channel, NULL)) {
+            return rule;
+        }
+    }
+    return NULL;
 }
 
 bool tf_config_has_rights(const tf_config *config)

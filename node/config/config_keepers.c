@@ -133,24 +133,18 @@ typedef struct comparison {
 /* The sections that apply to a name. Either may be NULL. */
 typedef struct sections {
     const tf_config_channel *rights;
-    const tf_config_channel *metered;
+    const tf_traffic_rule *metered;
 } sections;
 
 static sections find_sections(const tf_config *config, const char *form, const tf_marks *marks)
 {
     char room[TF_CHANNEL_NAME_MAX + 1];
     const tf_slice name = tf_marks_fill(form, marks, room);
-    sections found = {0};
-    for (size_t i = 0; i < config->channel_count; i++) {
+    sections found = {.metered = tf_config_metered_rule_of(config, name)};
+    for (size_t i = 0; found.rights == NULL && i < config->channel_count; i++) {
         const tf_config_channel *section = &config->channels[i];
-        if (!tf_rule_pattern_matches(tf_slice_str(section->pattern), name, NULL)) {
-            continue;
-        }
-        if (found.rights == NULL && !section->is_traffic_only) {
+        if (!section->is_traffic_only && tf_rule_pattern_matches(tf_slice_str(section->pattern), name, NULL)) {
             found.rights = section;
-        }
-        if (found.metered == NULL && section->has_metered) {
-            found.metered = section;
         }
     }
     return found;
@@ -218,7 +212,7 @@ static tf_marks sample_of(const comparison *c, tf_slice pattern)
 
 static bool waits_for_free_uplink(const sections *of)
 {
-    return of->metered != NULL && !of->metered->metered;
+    return of->metered != NULL && of->metered->traffic.unmetered_only;
 }
 
 /* A difference is reported for the narrower of the two sections, and so only once. */
@@ -241,7 +235,8 @@ static void compare_at(const comparison *c, const tf_config_channel *section)
     }
     const sections *held = waits_for_free_uplink(&original) ? &original : &copy;
     const bool is_unequal = waits_for_free_uplink(&original) != waits_for_free_uplink(&copy);
-    if (is_unequal && section == held->metered && lets_keepers_read(c, original.rights)) {
+    if (is_unequal && tf_slice_eq(held->metered->pattern, tf_slice_str(section->pattern)) &&
+        lets_keepers_read(c, original.rights)) {
         (void)tf_why(text, "[channel \"%s\"] has metered = no; with keepers, set that for both %s and %s",
                      section->pattern, c->form.original, c->form.copy);
         c->report(c->ctx, text);

@@ -151,15 +151,6 @@ static void check_topic(config_parser *p, size_t at)
             tf_config_complain(p, line, "channel: \"%s\": %s", topic->channels.items[i], problem);
         }
     }
-    for (size_t i = 0; i < at; i++) {
-        if (tf_mqtt_filter_covers(tf_slice_str(mqtt->topics[i].filter), tf_slice_str(topic->filter))) {
-            tf_config_warn(p, head,
-                           "this [topic] section never applies, because the one on line %u matches first; move it "
-                           "above that section",
-                           p->topic_lines[i].head);
-            return;
-        }
-    }
 }
 
 void tf_config_check_mqtt(config_parser *p)
@@ -191,14 +182,8 @@ static bool reaches(const tf_config_mqtt *mqtt, const char *filter, size_t at)
 
 static bool avoids_metered(const tf_config *config, const char *channel)
 {
-    for (size_t i = 0; i < config->channel_count; i++) {
-        const tf_config_channel *section = &config->channels[i];
-        if (section->has_metered &&
-            tf_rule_pattern_matches(tf_slice_str(section->pattern), tf_slice_str(channel), NULL)) {
-            return !section->metered;
-        }
-    }
-    return false;
+    const tf_traffic_rule *rule = tf_config_metered_rule_of(config, tf_slice_str(channel));
+    return rule != NULL && rule->traffic.unmetered_only;
 }
 
 const char *tf_config_find_unmetered(const tf_config *config, const char *filter)

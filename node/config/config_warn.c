@@ -319,7 +319,7 @@ static const tf_config_channel *find_hidden_section(config_parser *p, const tf_c
     (void)widen(pattern, wide[0]);
     for (size_t i = at + 1; i < config->channel_count && p->overlap_steps < FILE_STEPS_MAX; i++) {
         if (hides(&channels[at], &channels[i]) && ends_agree(wide[0], widen(channels[i].pattern, wide[1])) &&
-            !tf_config_covers(pattern, channels[i].pattern) && /* then it is reported as never applying */
+            !tf_config_covers(pattern, channels[i].pattern) && /* equal patterns have their own warning */
             find_hidden(p, channels, at, channels[i].pattern, hidden)) {
             return &channels[i];
         }
@@ -331,8 +331,8 @@ static void warn_of_hiding(config_parser *p, const tf_config_channel *first, con
                            const tf_config_channel *later, const char *cure)
 {
     tf_config_warn(p, first->line,
-                   "[channel \"%s\"] hides the %s of [channel \"%s\"] on line %u, because only the first "
-                   "matching section applies; %s",
+                   "[channel \"%s\"] hides the %s of [channel \"%s\"] on line %u, because only one section "
+                   "applies to a channel; %s",
                    first->pattern, what, later->pattern, later->line, cure);
 }
 
@@ -346,7 +346,7 @@ static void check_hiding(config_parser *p, size_t at, const char *what, hiding_t
     if (later == NULL) {
         return;
     }
-    if (tf_config_covers(later->pattern, first->pattern)) {
+    if (tf_config_would_hide(later, first)) {
         (void)snprintf(cure, sizeof(cure), "repeat the %s in [channel \"%s\"]", what, first->pattern);
     } else if (has_peer(first->pattern) || has_peer(later->pattern)) {
         (void)snprintf(cure, sizeof(cure), "move it below that section");
@@ -367,62 +367,23 @@ void tf_config_check_hidden_keep_unread(config_parser *p, const tf_config *confi
     }
 }
 
-static bool has_other_keys(const tf_config_channel *channel)
-{
-    return !channel->is_traffic_only;
-}
-
-static bool has_priority(const tf_config_channel *channel)
-{
-    return channel->has_priority;
-}
-
-static bool has_metered(const tf_config_channel *channel)
-{
-    return channel->has_metered;
-}
-
-/* The words for how much of `later` is covered by `first`. NULL: not enough for a warning. */
-static const char *describe_cover(const tf_config_channel *first, const tf_config_channel *later)
+bool tf_config_would_hide(const tf_config_channel *first, const tf_config_channel *later)
 {
     if (tf_config_covers(first->pattern, later->pattern)) {
-        return "never applies";
+        return true;
     }
     if (!covers_for_peers(first->pattern, later->pattern)) {
-        return NULL;
+        return false;
     }
-    if (first->pattern[strlen(first->pattern) - 1] == '*') {
-        return "never applies";
-    }
-    /* `later` still applies where its * takes several levels, so check_hiding has the better advice if it has any. */
-    return hides_home(first, later) || hides_rights(first, later) ? NULL : "never applies to a peer's channel";
+    /* Otherwise `later` still applies where its * takes several levels, and check_hiding reports what is hidden. */
+    const bool takes_all_levels = first->pattern[strlen(first->pattern) - 1] == '*';
+    return takes_all_levels || !(hides_home(first, later) || hides_rights(first, later));
 }
 
-/* Warns if section `at` has a setting that an earlier section has for all of its names. `what` precedes its head. */
-static void check_covered(config_parser *p, size_t at, const char *what, bool (*has)(const tf_config_channel *channel))
+void tf_config_check_hiding(config_parser *p, size_t at)
 {
-    const tf_config_channel *channels = p->config->channels;
-    for (size_t i = 0; i < at && has(&channels[at]); i++) {
-        const char *cover = has(&channels[i]) ? describe_cover(&channels[i], &channels[at]) : NULL;
-        if (cover != NULL) {
-            tf_config_warn(p, channels[at].line,
-                           "%s[channel \"%s\"] %s, because [channel \"%s\"] on line %u matches first; move it above "
-                           "that section",
-                           what, channels[at].pattern, cover, channels[i].pattern, channels[i].line);
-            return;
-        }
-    }
-}
-
-void tf_config_check_reachable(config_parser *p, size_t at)
-{
-    const tf_config_channel *channel = &p->config->channels[at];
-    if (!channel->is_traffic_only) {
+    if (!p->config->channels[at].is_traffic_only) {
         check_hiding(p, at, "home", hides_home);
         check_hiding(p, at, "rights", hides_rights);
     }
-    check_covered(p, at, channel->has_priority || channel->has_metered ? "apart from priority and metered, " : "",
-                  has_other_keys);
-    check_covered(p, at, "priority in ", has_priority);
-    check_covered(p, at, "metered in ", has_metered);
 }

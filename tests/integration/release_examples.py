@@ -32,8 +32,12 @@ class Node(Admin):
         super().__init__(world, name)
         self.name, self.binary = name, binary
         text = on_loopback(Path(world.path(example + ".conf")).read_text("utf-8")).replace("TICKET", ticket)
-        self.relay = run(world, binary, "relay", "--data", self.data, "-c", world.write(name + ".running.conf", text),
-                         "--name", name, "--listen", "127.0.0.1:0", "--print-uri")
+        self.config = world.write(name + ".running.conf", text)
+        self.start()
+
+    def start(self) -> None:
+        self.relay = run(self.world, self.binary, "relay", "--data", self.data, "-c", self.config,
+                         "--name", self.name, "--listen", "127.0.0.1:0", "--print-uri")
         self.uri = self.relay.out.wait_match(r"(twofold://[^?\n]+)[?\n]")[1].decode()
 
     def invite(self, group: str) -> str:

@@ -32,7 +32,7 @@ def test_every_error_is_reported_as_by_the_relay(world):
 
 
 def test_warnings_do_not_fail(world):
-    findings = check(world, '[channel "*"]\nmax_count = 1\n[channel "a"]\nmax_count = 2\n', OK)
+    findings = check(world, '[channel "*"]\nmax_count = 1\n[channel "?*"]\nmax_count = 2\n', OK)
     assert {finding["level"] for finding in findings} == {"warning"}
 
 

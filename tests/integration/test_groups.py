@@ -100,10 +100,10 @@ def test_max_channels_counts_by_the_rules_of_the_last_reload(world):
         run(world, "car1", "pub", depot, f"cars/car1/{name}", "x").succeeds()
     depot.reload(known + limited + "max_count = 9\n" + '[channel "other"]\nmax_count = 9\n')
     refused(run(world, "car1", "pub", depot, "cars/car1/c", "x"))
-    depot.reload(known + exempt + limited)
+    depot.reload(known + limited + exempt)
     run(world, "car1", "pub", depot, "cars/car1/c", "x").succeeds()
     refused(run(world, "car1", "pub", depot, "cars/car1/d", "x"))
-    depot.reload(known + exempt + limited.replace("2", "3"))
+    depot.reload(known + limited + exempt.replace("2", "3"))
     run(world, "car1", "pub", depot, "cars/car1/d", "x").succeeds()
 
 

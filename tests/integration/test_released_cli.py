@@ -8,6 +8,7 @@ SCRIPTS = """test_channel test_check test_cli test_config test_durable test_patt
     test_blocking test_library_programs test_python""".split()
 STRUCT_API = "written_for_0_2.c uses the struct API, which is no longer installed"
 EXCLUSIONS = {
+    "test_check:test_warnings_do_not_fail": "a narrower section applies wherever it stands, so it causes no warning",
     "test_check:test_risks_of_a_fleet_are_named_with_their_remedy":
         "MQTT's channels have no default age, so check does not warn of one",
     "test_durable:test_from_counts_when_there_is_no_position_and_others_have_their_own":

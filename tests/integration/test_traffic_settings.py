@@ -83,11 +83,8 @@ def test_only_settings_that_cannot_apply_cause_warnings(world):
     text = section("a/*", "priority = low") + section("a/b", "priority = high", "metered = no")
     text += section("*", "max_count = 5", "metered = yes") + section("c", "max_count = 9", "priority = high")
     text += section("d", "metered = no") + '[service "s"]\naddress = udp:127.0.0.1:1\npriority = high\n'
-    check_findings(findings(world, text),
-                   (3, 'priority in [channel "a/b"] never applies, because [channel "a/*"] on line 1'),
-                   (9, 'apart from priority and metered, [channel "c"] never applies'),
-                   (12, 'metered in [channel "d"] never applies, because [channel "*"] on line 6'),
-                   (16, "no effect on a UDP service"))
+    check_findings(findings(world, text + section("**", "metered = no")), (16, "no effect on a UDP service"),
+                   (17, 'metered in [channel "**"] has no effect on the channels of [channel "*"] on line 6'))
 
     text = section("*", "priority = low") + section("*/video", "max_count = 5") + section("car/*", "home = car")
     check_findings(findings(world, home + text), (5, '[channel "*/video"] hides the home of [channel "car/*"]'))

@@ -65,9 +65,9 @@ def test_o11_unreachable_sections_cause_a_warning_at_start_and_reload(world):
     relay = start(world, "".join(f'[channel "{pattern}"]\n' for pattern in patterns))
     relay.signal(signal.SIGHUP)
     relay.err.wait_for("event=reloaded")
-    warnings = [line.split(" matches")[0] for line in stop(relay).splitlines() if "warning" in line]
-    assert warnings == ['f.conf:3: warning: [channel "a/b*c"] never applies, because [channel "a/*"] on line 2',
-                        'f.conf:7: warning: [channel "*"] never applies, because [channel "?*"] on line 6'] * 2
+    warnings = [line.split(";")[0] for line in stop(relay).splitlines() if "warning" in line]
+    expected = 'f.conf:7: warning: [channel "*"] has no effect on the channels of [channel "?*"] on line 6'
+    assert warnings == [expected, expected]
 
 
 def test_o11_suspect_paths_keep_their_meaning_and_cause_a_warning(world):

@@ -225,17 +225,17 @@ def test_members_says_why_a_ticket_is_refused(world):
                             world.twofold("members", ann.uri).ends(OK)[0]))
 
 
-def test_star_in_place_of_peer_is_reported_as_hidden(world):
+def test_star_in_place_of_peer_applies_or_is_reported(world):
     rights = "write = group:cars\nread = group:hr\nmax_age = 1d\n"
     for pattern, lines, words in (
-            ("cars/*/gps", rights, '"cars/*/gps"] never applies, because [channel "cars/{peer}/*"] on line'),
-            ("cars/*/*", "max_age = 1d\n", "never applies, because"),
-            ("cars/bus*/gps", rights, "never applies, because"),
-            ("cars/car?/gps", "keep_unread = yes\n", "never applies, because"),
-            ("cmd/*", rights, "never applies to a peer's channel"),
-            ("cmd/*", "priority = low\n", 'priority in [channel "cmd/*"] never applies')):
+            ("cars/*/gps", rights + "keep_unread = yes\n", 'repeat the rights in [channel "cars/*/gps"]'),
+            ("cars/*/*", "max_age = 1d\n", 'has no effect on the channels of [channel "cars/{peer}/*"] on line'),
+            ("cmd/*", rights, 'has no effect on the channels of [channel "cmd/{peer}"]'),
+            ("cmd/*", "priority = low\n", 'priority in [channel "cmd/*"] has no effect')):
         section = f'[channel "{pattern}"]\n{lines}'
         check_one_finding(world, DEPOT + section, words)
+    for pattern in "cars/*/gps", "cars/bus*/gps", "cars/car?/gps":
+        assert findings(world, f'{DEPOT}[channel "{pattern}"]\n{rights}manage = group:hr\nkeep_unread = yes\n') == []
     for pattern in "cars/*", "cmd/*/*", "*/gps", "*":
         assert findings(world, f'{DEPOT}[channel "{pattern}"]\n{rights}') == [], pattern
     assert findings(world, f'{DEPOT}[channel "cars/*/gps"]\npriority = high\n') == []
@@ -310,7 +310,7 @@ def test_examples_and_their_recipes_pass_check_in_silence(world):
         for name in re.findall(r"> ([\w-]+)\.conf", block.text) or ["vehicle", "depot"]:
             result = world.twofold("check", "-c", world.write("recipe.conf", files.get(name, "") + sections))
             result.wait()
-            words = "never applies|hides the keep_unread|is taken as"
+            words = "has no effect|hides the keep_unread|is taken as"
             assert not re.search(words, result.err.text()), f"{block.place}: {result.err.text()}"
 
 

@@ -118,7 +118,7 @@ def check_bridge_neither_overruns_mosquitto_nor_repeats_after_a_rename(world, se
 def check_new_channel_waits_until_the_depot_lists_it(world, server):
     fleet = Fleet(world, server)
     car, backend = fleet.vehicle("car1"), fleet.backend("cars/#")
-    car.edit('[topic "#"]', '[topic "fare/#"]\nchannel = up/fares\n[topic "#"]')
+    car.edit("channel = up/data\n", 'channel = up/data\n[topic "fare/#"]\nchannel = up/fares\n')
     car.upload("fare/paid", numbers(20))
     fleet.wait_row("car1", state="stalled", backlog=20)
     listed = "channel = fleet/alarm fleet/data"

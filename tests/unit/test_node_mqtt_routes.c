@@ -123,7 +123,9 @@ START_TEST(config_mistakes_are_named_with_their_line)
     tf_config_free(parse(BROKER "push = \"#\"\npull = \"#\"\n"));
     tf_config_free(parse(BROKER "push = \"#\" out\npull = \"#\" in\n"));
     tf_config_free(parse(TOPIC("cars/{sender}/#", "a") TOPIC("cars/{peer}/cmd/#", "{peer}")));
-    ck_assert_ptr_nonnull(strstr(errors.warnings[0], "f:3: warning: this [topic] section never applies"));
+    ck_assert_uint_eq(errors.warning_count, 0);
+    tf_config_free(parse(TOPIC("cars/{sender}/#", "a") TOPIC("cars/{peer}/#", "{peer}")));
+    ck_assert_ptr_nonnull(strstr(errors.warnings[0], "f:3: warning: this [topic] section has no effect"));
 }
 END_TEST
 

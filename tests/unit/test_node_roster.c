@@ -164,9 +164,9 @@ START_TEST(hidden_sections_are_reported_for_patterns_with_peer)
         const char *first;
         const char *later;
         const char *warning; /* NULL: none */
-    } rows[] = {{"cars/{peer}/*", "cars/car1/gps", "never applies"},
-                {"cars/{peer}/*", "cars/{peer}/video", "never applies"},
-                {"cars/*", "cars/{peer}/*", "never applies"},
+    } rows[] = {{"cars/{peer}/*", "cars/car1/gps", NULL},
+                {"cars/{peer}/*", "cars/{peer}/video", NULL},
+                {"cars/*", "cars/{peer}/*", NULL},
                 {"cars/{peer}/video", "cars/{peer}/*", "repeat the rights in"},
                 {"cars/car1/*", "cars/{peer}/*", "repeat the rights in"},
                 {"cars/{peer}/*", "cars/*", "repeat the rights in"},

@@ -177,12 +177,12 @@ static void add_mqtt(file *out, const fleet *f)
     add(out, cloud, "pull = cars/+/agent/# orders/");
 }
 
-/* Takes a vehicle's right to write to some of its channels. The first matching section applies. */
+/* Takes a vehicle's right to write to some of its channels. */
 static void close_channels(file *out, unsigned name, const char *level)
 {
     char section[64];
-    FORMAT(section, "[channel \"cars/car%u/%s\"]\nread = group:ops\n", name, level);
-    splice_text(out, out->text, 0, section);
+    FORMAT(section, "channel \"cars/car%u/%s\"", name, level);
+    set(out, section, "read = group:ops");
 }
 
 void files_write_depot(const depot *d)
