@@ -103,7 +103,7 @@ def test_max_channels_counts_by_the_rules_of_the_last_reload(world):
     depot.reload(known + limited + exempt)
     run(world, "car1", "pub", depot, "cars/car1/c", "x").succeeds()
     refused(run(world, "car1", "pub", depot, "cars/car1/d", "x"))
-    depot.reload(known + limited + exempt.replace("2", "3"))
+    depot.reload(known + limited.replace("2", "3") + exempt)
     run(world, "car1", "pub", depot, "cars/car1/d", "x").succeeds()
 
 
