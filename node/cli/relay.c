@@ -198,24 +198,27 @@ static int serve(const process *p, tf_daemon *relay)
 }
 
 /* A wrong value is no reason to exit, which would leave a vehicle unreachable. */
-static bool wants_fallback(tf_log *log)
+static tf_fallback_mode fallback_mode(tf_log *log)
 {
     const char *value = getenv("TWOFOLD_FALLBACK");
-    if (value == NULL || value[0] == '\0' || strcmp(value, "no") == 0) {
-        return false;
+    if (value == NULL || value[0] == '\0') {
+        return TF_FALLBACK_IF_JOINED;
     }
-    if (strcmp(value, "yes") != 0) {
-        tf_log_line(log, "warning: TWOFOLD_FALLBACK is ignored: expected yes or no");
-        return false;
+    if (strcmp(value, "yes") == 0) {
+        return TF_FALLBACK_STRICT;
     }
-    return true;
+    if (strcmp(value, "no") == 0) {
+        return TF_FALLBACK_OFF;
+    }
+    tf_log_line(log, "warning: TWOFOLD_FALLBACK is ignored: expected yes or no");
+    return TF_FALLBACK_IF_JOINED;
 }
 
 static int open_and_serve(const tf_relay_flags *flags, bool prints_uri, tf_log *log)
 {
     process p = {.log = log};
     const tf_daemon_options options = {
-        .flags = *flags, .log = log, .falls_back = wants_fallback(log), .on_step = on_step, .ctx = &p};
+        .flags = *flags, .log = log, .fallback = fallback_mode(log), .on_step = on_step, .ctx = &p};
     tf_daemon_failure failure;
     tf_daemon *relay = NULL;
     tf_err err = tf_daemon_open(&relay, &options, &failure);

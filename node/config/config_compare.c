@@ -67,6 +67,12 @@ static bool gives_access(const reader *r, const tf_config *running)
     return is_in(r, CONFIG_NODE) && tf_config_is_word(r->key, "accept");
 }
 
+static bool names_data(const reader *r, const tf_config *running)
+{
+    (void)running;
+    return !r->is_named && is_in(r, CONFIG_NODE) && tf_config_is_word(r->key, "data");
+}
+
 static bool needs_restart(const reader *r, const tf_config *running)
 {
     if (r->is_named) {
@@ -127,6 +133,21 @@ char *tf_config_text_in_force(const char *started, const tf_config *running, con
 char *tf_config_text_with_access(const char *base, const char *other)
 {
     return combine(base, other, gives_access, NULL);
+}
+
+char *tf_config_text_of_data(const char *text)
+{
+    return combine("", text, names_data, NULL);
+}
+
+bool tf_config_text_is_empty(const char *text)
+{
+    for (reader r = reader_of(text); next_line(&r);) {
+        if (tf_config_trim(r.line).data[0] != '[') {
+            return false;
+        }
+    }
+    return true;
 }
 
 static bool moves_exposed(const tf_config_list *running, const tf_config_list *next)

@@ -105,6 +105,21 @@ void tf_config_add_enrolling_peer(config_parser *p)
     }
 }
 
+bool tf_config_joins(const tf_config *config)
+{
+    for (size_t i = 0; i < config->peer_count; i++) {
+        if (config->peers[i].join) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tf_config_continues_on_damage(const tf_config *config)
+{
+    return config->store.has_on_damage ? config->store.continues_on_damage : tf_config_joins(config);
+}
+
 bool tf_config_is_isolated(const tf_config *config)
 {
     return config->stops_on_rename && config->renamed[0] != '\0';

@@ -320,6 +320,9 @@ void tf_presence_merge_facts(tf_presence_facts *facts, const tf_presence_facts *
     facts->heard_ms = news->heard_ms;
     facts->clock_s = news->clock_s;
     facts->has_left = news->has_left;
+    if (facts->report.warnings != 0 && facts->report.stalled == 0) {
+        facts->report.reason[0] = '\0'; /* it has explained them */
+    }
     facts->report.warnings = news->report.warnings; /* a peer without bridges reports only while it has some */
     if (news->has_report) {
         facts->has_report = true;

@@ -6,8 +6,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "node/config/config_compare.h"
 #include "node/relay/addresses.h"
 #include "node/relay/load.h"
+
+#define NOT_GENERATED "cannot generate " TF_LIFELINE_FILE
 
 static bool has_text(const char *path, const char *text)
 {
@@ -79,19 +82,76 @@ static bool changes_key(const tf_fallback *f, const tf_config *config)
     return old != NULL && !is_same_file(config->key, old->key, tf_data_path_of(f->data, TF_IDENTITY_FILE).text);
 }
 
-tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *text, char why[TF_WHY_MAX])
+static void set_directory(tf_fallback *f, const char *data)
 {
+    (void)snprintf(f->data, sizeof(f->data), "%s", data);
+    f->copy_path = tf_data_path_of(data, TF_FALLBACK_FILE);
+    f->lifeline_path = tf_data_path_of(data, TF_LIFELINE_FILE);
+}
+
+static void discard_files(tf_fallback *f)
+{
+    tf_fallback_delete(f->data, f->log);
+    tf_file_lock_release(&f->lock);
+    f->is_kept = f->is_unsaved = f->may_run_copy = f->may_run_lifeline = false;
+}
+
+/* The files of the former directory would become outdated. */
+static void move_to(tf_fallback *f, const char *data)
+{
+    if (f->is_kept) {
+        discard_files(f);
+    }
+    set_directory(f, data);
+    discard_files(f);
+}
+
+static tf_err replace_files(tf_fallback *f, const char *lifeline, const char *copy, char why[TF_WHY_MAX])
+{
+    if (!tf_file_lock_is_held(&f->lock)) {
+        (void)tf_file_lock_take_directory(&f->lock, f->data);
+    }
+    if (!supersede_files(f, lifeline, copy)) {
+        if (f->is_strict && f->may_run_copy) {
+            return tf_why_failed(TF_ERR_IO,
+                                 "TWOFOLD_FALLBACK: the file is not accepted, because the previous one can be neither "
+                                 "replaced nor deleted in the data directory",
+                                 why);
+        }
+        f->may_run_copy = false;
+    }
+    f->is_kept = f->may_run_lifeline = true;
+    return TF_OK;
+}
+
+tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *text, const char *data,
+                          char why[TF_WHY_MAX])
+{
+    const bool moves = !is_same_file(data, f->data, "");
+    const tf_lifeline record = moves || changes_key(f, config) ? (tf_lifeline){0} : f->lifeline;
+    const bool is_wanted = f->is_strict || tf_config_joins(config);
+    if (moves) {
+        move_to(f, data);
+    }
+    if (!is_wanted && f->lifeline.text == NULL) { /* otherwise it may be running, and must get the new rights */
+        discard_files(f);
+        return TF_OK;
+    }
     tf_lifeline lifeline = {0};
     char *copy = strdup(text);
-    const tf_lifeline record = changes_key(f, config) ? (tf_lifeline){0} : f->lifeline;
     tf_err err = copy != NULL ? tf_lifeline_make(&lifeline, config, &f->flags, &record, NULL) : TF_ERR_NOMEM;
+    if (err != TF_OK && !f->is_strict) {
+        TF_LOG(f->log, TF_LOG_WARN, "fallback_not_saved", NULL, tf_log_str("reason", NOT_GENERATED));
+        discard_files(f);
+        free(copy);
+        return TF_OK;
+    }
     if (err != TF_OK) {
-        (void)tf_why_failed(err, "TWOFOLD_FALLBACK: cannot generate " TF_LIFELINE_FILE, why);
-    } else if (!supersede_files(f, lifeline.text, copy) && f->may_run_copy) {
-        err = tf_why_failed(TF_ERR_IO,
-                            "TWOFOLD_FALLBACK: the file is not accepted, because the previous one can be neither "
-                            "replaced nor deleted in the data directory",
-                            why);
+        (void)tf_why_failed(err, "TWOFOLD_FALLBACK: " NOT_GENERATED, why);
+    } else if (is_wanted) {
+        err = replace_files(f, lifeline.text, copy, why);
+    } else {
+        discard_files(f);
     }
     if (err != TF_OK) {
         tf_lifeline_clear(&lifeline);
@@ -103,23 +163,45 @@ tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *t
     f->lifeline = lifeline;
     f->accepted = copy;
     f->acceptances++;
-    f->may_run_lifeline = true;
-    tf_fallback_save(f); /* on a full disk, a deletion may have made room */
+    if (f->is_kept) {
+        tf_fallback_save(f); /* on a full disk, a deletion may have made room */
+    }
     return TF_OK;
 }
 
 void tf_fallback_note_connected(tf_fallback *f, const tf_config *config, const tf_config_peer *peer)
 {
     tf_lifeline lifeline;
-    if (tf_lifeline_make(&lifeline, config, &f->flags, &f->lifeline, peer) == TF_OK) {
+    if (f->is_kept && tf_lifeline_make(&lifeline, config, &f->flags, &f->lifeline, peer) == TF_OK) {
         tf_lifeline_clear(&f->lifeline);
         f->lifeline = lifeline;
         tf_fallback_save(f);
     }
 }
 
-tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX])
+static bool is_empty_file(const char *path)
 {
+    char *text = NULL;
+    const bool is_empty = tf_config_read_text(&text, path, NULL) == TF_OK && tf_config_text_is_empty(text);
+    free(text);
+    return is_empty;
+}
+
+/* A relay that joins through its flags may always have had an empty file. */
+static tf_err check_not_emptied(const tf_fallback *f, const char *text, char why[TF_WHY_MAX])
+{
+    if (f->is_kept && text != NULL && tf_config_text_is_empty(text) && !is_empty_file(f->copy_path.text)) {
+        return tf_why(why,
+                      "the file is empty, but this node has joined a peer; to leave it, write at least one setting");
+    }
+    return TF_OK;
+}
+
+tf_err tf_fallback_check_file(const tf_fallback *f, const tf_config *config, const char *text, char why[TF_WHY_MAX])
+{
+    if (!f->is_strict) {
+        return check_not_emptied(f, text, why);
+    }
     if (!is_same_file(config->data, f->data, f->data)) {
         return tf_why(why, "TWOFOLD_FALLBACK: [node] data is not %s; remove it, or give the same directory with --data",
                       tf_quote(tf_slice_str(f->data)).text);
@@ -130,11 +212,32 @@ tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config,
     return TF_OK;
 }
 
+void tf_fallback_describe(const tf_fallback *f, const tf_daemon_failure *failure, char out[TF_FALLBACK_CAUSE_MAX])
+{
+    static const char *const causes[] = {[TF_DAEMON_FLAGS] = "a flag was invalid",
+                                         [TF_DAEMON_CONFIG] = "its file was invalid",
+                                         [TF_DAEMON_IDENTITY] = "it could not use a key or the data directory",
+                                         [TF_DAEMON_STORE] = "it could not open the store",
+                                         [TF_DAEMON_LISTENERS] = "it could not listen on an address",
+                                         [TF_DAEMON_PEERS] = "it could not dial a peer",
+                                         [TF_DAEMON_FRONTS] = "a section of its file could not start"};
+    const char *cause = causes[failure->stage];
+    if (access(f->flags.config_path, R_OK) != 0) {
+        cause = "its file was missing or unreadable";
+    } else if (is_empty_file(f->flags.config_path)) {
+        cause = "its file was empty";
+    } else if (failure->line != 0) {
+        (void)snprintf(out, TF_FALLBACK_CAUSE_MAX, "line %u of its file was invalid", failure->line);
+        return;
+    }
+    (void)snprintf(out, TF_FALLBACK_CAUSE_MAX, "%s", cause);
+}
+
 tf_err tf_fallback_check_addresses(tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX])
 {
     tf_config *copy = NULL;
     tf_relay_load load = {.flags = &f->flags, .path = f->copy_path.text, .is_saved = true};
-    const bool has_copy = f->may_run_copy && tf_relay_load_config(&copy, &load) == TF_OK;
+    const bool has_copy = f->is_strict && f->may_run_copy && tf_relay_load_config(&copy, &load) == TF_OK;
     const tf_err err = has_copy ? tf_addresses_check_replaced(config, copy, &f->flags.settings, why) : TF_OK;
     f->awaits_address = err != TF_OK;
     tf_config_free(copy);
@@ -202,25 +305,83 @@ bool tf_fallback_prepare_lifeline(tf_fallback *f)
     return f->may_run_lifeline;
 }
 
-tf_err tf_fallback_open(tf_fallback **out, const tf_relay_flags *flags, tf_log *log, char why[TF_WHY_MAX])
+bool tf_fallback_applies(const tf_daemon_options *options)
+{
+    struct stat file;
+    const char *path = options->flags.config_path;
+    if (options->fallback == TF_FALLBACK_OFF || path == NULL) {
+        return false;
+    }
+    return options->fallback == TF_FALLBACK_STRICT || stat(path, &file) != 0 || !S_ISFIFO(file.st_mode);
+}
+
+/* Finds the kept files in a directory, which need not exist. */
+static tf_err look_in(tf_fallback *f, const char *data)
+{
+    set_directory(f, data);
+    const tf_err err = tf_lifeline_read(&f->lifeline, f->lifeline_path.text, &f->flags);
+    f->is_kept = err == TF_OK && (f->is_strict || f->flags.join_count > 0 || tf_config_joins(f->lifeline.config));
+    if (f->is_kept) {
+        decide_what_may_run(f);
+    } else {
+        tf_lifeline_clear(&f->lifeline);
+    }
+    return err == TF_ERR_USAGE ? TF_OK : err;
+}
+
+static tf_err open_strict(tf_fallback *f, char why[TF_WHY_MAX])
+{
+    char data[TF_PATH_MAX];
+    tf_err err = tf_relay_make_data_directory(data, NULL, &f->flags, why);
+    err = err != TF_OK ? err : look_in(f, data);
+    return err != TF_OK ? err : lock_directory(f, why);
+}
+
+/* [node] data of a file whose other lines may be invalid. False: it has no such line. */
+static bool read_data_line(char out[TF_PATH_MAX], const char *path)
+{
+    char *file = NULL;
+    tf_config *config = NULL;
+    char *line = tf_config_read_text(&file, path, NULL) == TF_OK ? tf_config_text_of_data(file) : NULL;
+    tf_config_errors *errors = malloc(sizeof(*errors));
+    const bool is_valid = line != NULL && errors != NULL && tf_config_parse(&config, path, line, errors) == TF_OK;
+    (void)snprintf(out, TF_PATH_MAX, "%s", is_valid ? config->data : "");
+    tf_config_free(config);
+    free(errors);
+    free(line);
+    free(file);
+    return out[0] != '\0';
+}
+
+/* A line [node] data may be new or mistyped, so the default directory is searched too, unless a relay is using it. */
+static tf_err open_if_joined(tf_fallback *f, char why[TF_WHY_MAX])
+{
+    char data[TF_PATH_MAX];
+    const tf_config *flagged = TF_CONFIG_CHOOSE(NULL, &f->flags.settings, data);
+    const bool has_line = flagged == NULL && read_data_line(data, f->flags.config_path);
+    if (flagged == NULL && !has_line && tf_data_default_path(data, NULL) != TF_OK) {
+        return TF_OK; /* the start reports it */
+    }
+    tf_err err = look_in(f, flagged != NULL ? flagged->data : data);
+    if (f->is_kept) {
+        return lock_directory(f, why);
+    }
+    if (err == TF_OK && has_line && tf_data_default_path(data, NULL) == TF_OK) {
+        err = look_in(f, data);
+        f->is_kept = f->is_kept && lock_directory(f, NULL) == TF_OK;
+    }
+    return err;
+}
+
+tf_err tf_fallback_open(tf_fallback **out, const tf_daemon_options *options, char why[TF_WHY_MAX])
 {
     tf_fallback *f = *out = malloc(sizeof(*f));
     if (f == NULL) {
         return TF_ERR_NOMEM;
     }
-    *f = (tf_fallback){.flags = *flags, .log = log};
-    tf_err err = tf_relay_make_data_directory(f->data, NULL, flags, why);
-    err = err != TF_OK ? err : lock_directory(f, why);
-    if (err != TF_OK) {
-        return err;
-    }
-    f->copy_path = tf_data_path_of(f->data, TF_FALLBACK_FILE);
-    f->lifeline_path = tf_data_path_of(f->data, TF_LIFELINE_FILE);
-    err = tf_lifeline_read(&f->lifeline, f->lifeline_path.text, flags);
-    if (err == TF_OK) {
-        decide_what_may_run(f);
-    }
-    return err == TF_ERR_USAGE ? TF_OK : err;
+    *f = (tf_fallback){.flags = options->flags, .log = options->log};
+    f->is_strict = options->fallback == TF_FALLBACK_STRICT;
+    return f->is_strict ? open_strict(f, why) : open_if_joined(f, why);
 }
 
 void tf_fallback_free(tf_fallback *f)

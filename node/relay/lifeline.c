@@ -79,14 +79,12 @@ tf_uri_history tf_lifeline_compare(const tf_lifeline *lifeline, const tf_config_
 
 bool tf_lifeline_is_unproven(const tf_lifeline *lifeline)
 {
-    bool joins = false;
     for (size_t i = 0; i < lifeline->config->peer_count; i++) {
         if (has_connected(lifeline, &lifeline->config->peers[i])) {
             return false;
         }
-        joins = joins || lifeline->config->peers[i].join;
     }
-    return joins;
+    return tf_config_joins(lifeline->config);
 }
 
 /* A node with a new key needs a new ticket, which may name keys of its relays that it has not learned. */

@@ -104,6 +104,7 @@ static tf_err read_config(tf_config **out, tf_relay_load *load)
         load->is_json = current->log_format == TF_LOG_JSON;
     } else {
         note_error(load, errors->count > 0 ? errors->list[0].text : tf_err_text(err));
+        load->error_line = errors->count > 0 ? errors->list[0].line : 0;
         tf_config_report(errors, report_finding, load);
     }
     free(errors);

@@ -23,6 +23,7 @@ typedef struct tf_relay_load {
     bool is_valid;     /* so far */
     bool has_bad_flag; /* at the start, this error is not logged */
     char first_error[TF_CONFIG_TEXT_MAX];
+    unsigned error_line; /* of that error, or 0 */
 } tf_relay_load;
 
 /* *out starts as NULL. At the start, it also sets the log's level and format. TF_ERR_USAGE, or an internal error. */

@@ -41,13 +41,19 @@ typedef enum tf_daemon_step {
     TF_DAEMON_FREEING_NODE /* also after a failed open; the owner frees its events on the node's loop */
 } tf_daemon_step;
 
+typedef enum tf_fallback_mode {
+    TF_FALLBACK_OFF,
+    TF_FALLBACK_IF_JOINED, /* a relay that joins a peer keeps its last good file, and runs it if the file fails */
+    TF_FALLBACK_STRICT     /* any relay does, and also refuses a valid file that would lock operators out */
+} tf_fallback_mode;
+
 /* It is copied. What its pointers refer to must outlive the relay. */
 typedef struct tf_daemon_options {
     tf_relay_flags flags;
     tf_log *log; /* required, and not shared; the configuration sets its level and format */
     /* Optional parts of the node. Its store replaces the one of [store]. Its limits are ignored. */
     const struct tf_node_env *env;
-    bool falls_back;                                                   /* TWOFOLD_FALLBACK=yes */
+    tf_fallback_mode fallback;
     bool no_admin_socket;                                              /* admin.sock needs the real system */
     void (*on_step)(void *ctx, tf_daemon *relay, tf_daemon_step step); /* optional */
     void *ctx;
@@ -65,6 +71,7 @@ typedef enum tf_daemon_stage {
 
 typedef struct tf_daemon_failure {
     tf_daemon_stage stage;
+    unsigned line;  /* of the first error in the file, or 0 */
     bool is_logged; /* true for errors in the file, and for a log in JSON; otherwise the caller reports it */
     char why[TF_WHY_MAX];
 } tf_daemon_failure;

@@ -68,11 +68,23 @@ static const char *reason(const retries *r)
     return r->origin->source != TF_FROM_FILE ? r->origin->why : NOT_CONNECTED;
 }
 
+/* For peers. It is empty while the file is in force. */
+static void explain(const retries *r, char out[TF_EXPLANATION_MAX])
+{
+    const char *part = r->origin->source == TF_FROM_LIFELINE ? "only the peers and services of " : "";
+    out[0] = '\0';
+    if (r->origin->source != TF_FROM_FILE) {
+        (void)snprintf(out, TF_EXPLANATION_MAX, "it runs %sits last good file, because %s", part, r->origin->cause);
+    }
+}
+
 static void log_use(const retries *r)
 {
+    char explanation[TF_EXPLANATION_MAX];
+    explain(r, explanation);
     if (in_use(r) != NULL) {
         TF_LOG(r->host->log, TF_LOG_WARN, "fallback", NULL, tf_log_str("using", in_use(r)),
-               tf_log_str("reason", reason(r)));
+               tf_log_str("reason", reason(r)), tf_log_str("note", explanation));
     }
 }
 
@@ -104,13 +116,17 @@ static tf_time review_peers(const retries *r)
 
 static void review(retries *r)
 {
-    if (r->origin->source != TF_FROM_LIFELINE && !r->is_draining) {
+    char explanation[TF_EXPLANATION_MAX];
+    const tf_fallback *fallback = r->origin->fallback;
+    if (r->origin->source != TF_FROM_LIFELINE && !r->is_draining && fallback->is_kept) {
         const tf_time turn_ends = review_peers(r);
-        const tf_time save_at = r->origin->fallback->is_unsaved ? tf_edge_now() + PAUSE_MAX : TF_NEVER;
+        const tf_time save_at = fallback->is_unsaved ? tf_edge_now() + PAUSE_MAX : TF_NEVER;
         r->uses_kept = r->uses_kept && turn_ends != TF_NEVER;
         tf_timer_set(&r->timer, tf_time_min(turn_ends, save_at));
     }
-    const bool may_be_outdated = !r->origin->fallback->may_run_copy;
+    const bool may_be_outdated = fallback->is_strict && !fallback->may_run_copy;
+    explain(r, explanation);
+    tf_node_explain_warning(r->host->node, TF_WARNING_FALLBACK, explanation);
     tf_node_set_warning(r->host->node, TF_WARNING_FALLBACK, in_use(r) != NULL || may_be_outdated);
 }
 
@@ -215,10 +231,18 @@ static void free_front(void *front)
     free(r);
 }
 
+static bool is_active(const retries *r)
+{
+    return r != NULL && (r->origin->fallback->is_kept || in_use(r) != NULL);
+}
+
 static json_t *status(const void *front, tf_slice match, uint64_t limit)
 {
     (void)match, (void)limit;
     const retries *r = front;
+    if (!is_active(r)) {
+        return json_null();
+    }
     return json_pack("{ss? so sb}", "using", in_use(r), "reason",
                      in_use(r) != NULL ? tf_admin_string(reason(r)) : json_null(), "unsaved",
                      r->origin->fallback->is_unsaved);
@@ -227,7 +251,7 @@ static json_t *status(const void *front, tf_slice match, uint64_t limit)
 static bool metrics(const void *front, struct evbuffer *out)
 {
     return tf_metrics_put(out, "twofold_config_fallback", "1 while kept settings stand in for the configuration file.",
-                          front != NULL, front != NULL && in_use(front) != NULL);
+                          is_active(front), front != NULL && in_use(front) != NULL);
 }
 
 const tf_front_kind tf_retries_front = {.name = "fallback",

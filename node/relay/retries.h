@@ -1,4 +1,4 @@
-/* The front end that decides when a relay with TWOFOLD_FALLBACK tries something else: a start in place of the lifeline,
+/* The front end that decides when a relay with a fallback tries something else: a start in place of the lifeline,
  * or the URIs that last connected in place of changed ones, and back. It also reports the fallback's state. */
 #ifndef TF_NODE_RELAY_RETRIES_H
 #define TF_NODE_RELAY_RETRIES_H

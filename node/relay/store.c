@@ -30,7 +30,7 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
     tf_node_env env = store->env != NULL ? *store->env : (tf_node_env){0};
     env.limits = &config->limits;
     env.no_async_commit = !config->store.async_commit;
-    env.continues_on_damage = config->store.continues_on_damage;
+    env.continues_on_damage = tf_config_continues_on_damage(config);
     if (env.store != NULL || config->store.kind != TF_CONFIG_STORE_POSTGRES) {
         tf_err err = tf_node_new_on(out, settings, &env, why);
         if (err == TF_OK && settings->store.directory != NULL && tf_node_store_damage(*out) == NULL) {

@@ -8,6 +8,7 @@
 #include "proto/wire.h"
 
 #define TF_BRIDGE_REASON_MAX 255u
+#define TF_EXPLANATION_MAX 144u /* of a warning, with its NUL */
 
 /* The state of the reporting node's own store. The values are sent and stored. */
 typedef enum tf_reported_store {
@@ -19,8 +20,8 @@ typedef enum tf_reported_store {
 
 #define TF_REPORTED_STORES (TF_REPORTED_DAMAGED + 1)
 
-/* Faults of the reporting node that need its operator. They have no text, because an error message can quote a secret.
- * The values are bit numbers, which are sent and stored. */
+/* Faults of the reporting node that need its operator. An explanation goes into the report's reason. It is never
+ * an error message, which can quote a secret. The values are bit numbers, which are sent and stored. */
 typedef enum tf_warning {
     TF_WARNING_RELOAD_FAILED,
     TF_WARNING_FALLBACK,
@@ -47,7 +48,7 @@ typedef struct tf_bridge_report {
     uint64_t backlog;                      /* messages that it has yet to push */
     uint64_t stalled;                      /* channels */
     uint64_t time_s;                       /* its clock, since 1970; 0: not stated */
-    char reason[TF_BRIDGE_REASON_MAX + 1]; /* of one of them, and of a shortage of room; printable ASCII */
+    char reason[TF_BRIDGE_REASON_MAX + 1]; /* of warnings, a stall and a shortage of room; printable ASCII */
     tf_reported_store store;               /* on the wire, NOTHING means unchanged */
     unsigned warnings;                     /* a bit for each tf_warning */
 } tf_bridge_report;

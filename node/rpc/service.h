@@ -70,6 +70,7 @@ struct tf_rpc {
     tf_time now;
     tf_own_clock clock; /* set by the hub */
     unsigned warnings;  /* of this node; each client reports them */
+    char explanations[TF_WARNINGS][TF_EXPLANATION_MAX];
     tf_router *router;
     tf_pipe_service *pipes;
     tf_map objects;  /* local -> tf_object */

@@ -7,5 +7,7 @@
 
 /* A warning lasts until it is cleared, and also reaches later peers and sessions. Repeating a call sends nothing. */
 void tf_node_set_warning(tf_node *node, tf_warning warning, bool is_set);
+/* Sets the text that peers get with a warning, or "" for none. It must not quote the configuration. */
+void tf_node_explain_warning(tf_node *node, tf_warning warning, const char *text);
 
 #endif

@@ -199,7 +199,6 @@ def test_clone_connects_to_nobody_and_gives_the_remedy(site):
     b.kill()
     clone = Member(site, "d")
     shutil.copytree(b.data, clone.data, ignore=shutil.ignore_patterns("*.sock"))
-    clone.env["TWOFOLD_FALLBACK"] = "yes"
     clone.config += '[bridge "cloud"]\nbroker = mqtt://127.0.0.1:1883\npull = cmd/#\n[mqtt]\naddress = 127.0.0.1:0\n'
     sent = clone.count_packets("oifname != lo")
     a.publish("to/b", "command")

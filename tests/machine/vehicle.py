@@ -106,7 +106,8 @@ class Vehicle(Guest):
         example = self.run("twofold example vehicle")
         config = re.sub(r"(?m)^options = .*", f"options = {UPLINKS}", example).replace("TICKET", self.ticket)
         self.save(CONFIG, config + MQTT)
-        self.save("/etc/default/twofold", "TWOFOLD_FALLBACK=yes\n")
+        if "TWOFOLD_FALLBACK=yes" in example:  # an earlier release's file asks for it
+            self.save("/etc/default/twofold", "TWOFOLD_FALLBACK=yes\n")
         self.as_user(manual.block("enable --now twofold\n") + "sudo systemctl restart twofold")
         self.wait_for("twofold pub local up/started yes")
         self.depot.wait_row(state="up", joined=True)

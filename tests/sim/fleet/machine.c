@@ -93,7 +93,7 @@ static void start(machine *m)
 {
     tf_daemon_failure failure;
     const tf_daemon_options options = {.flags = {.config_path = m->file, .settings = m->flags},
-                                       .falls_back = m->config.falls_back,
+                                       .fallback = m->config.falls_back ? TF_FALLBACK_STRICT : TF_FALLBACK_OFF,
                                        .log = m->log,
                                        .env = &m->env,
                                        .no_admin_socket = true};
