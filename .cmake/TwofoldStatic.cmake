@@ -27,5 +27,6 @@ if(CMAKE_SIZEOF_VOID_P EQUAL 4) # Debian 12 has no start file for a static PIE o
     set(static -static)
 endif()
 foreach(program twofold twofold-lab)
+    target_sources(${program} PRIVATE ${PROJECT_SOURCE_DIR}/node/sys/bundled_accounts.c)
     target_link_options(${program} PRIVATE LINKER:--defsym=__real_stderr=stderr ${static} LINKER:--gc-sections)
 endforeach()

@@ -25,9 +25,12 @@ static choices values_of(const tf_option *option)
         const char *placeholder;
         choices values;
     } known[] = {
-        {"FILE", {.kind = CHOOSE_FILE}},     {"PATH", {.kind = CHOOSE_FILE}},
-        {"DIR", {.kind = CHOOSE_DIRECTORY}}, {"ROUTES", {.words = "stream datagram both"}},
-        {"WHOM", {.words = "pinned any"}},   {"HOW", {.words = "line sha256"}},
+        {"FILE", {.kind = CHOOSE_FILE}},
+        {"PATH", {.kind = CHOOSE_FILE}},
+        {"DIR", {.kind = CHOOSE_DIRECTORY}},
+        {"ROUTES", {.words = "stream datagram both"}},
+        {"WHOM", {.words = "pinned owner local any"}},
+        {"HOW", {.words = "line sha256"}},
         {"URI", {.remotes = true}},
     };
     for (size_t i = 0; option->value != NULL && i < sizeof(known) / sizeof(known[0]); i++) {

@@ -23,14 +23,14 @@ static const char exit_codes[] =
     "6 degraded, 7 damaged data, 8 invalid configuration, 70 internal error, 130 interrupted.\n";
 
 static const char first_message[] = "To send a first message, start a relay and leave it running:\n"
-                                    "    twofold relay --accept local\n"
+                                    "    twofold relay --accept owner\n"
                                     "In a second terminal, publish and read. `local` is the relay on this machine:\n"
                                     "    twofold pub local news hello\n"
                                     "    twofold sub local news --from first -n 1\n";
 
 static const char second_machine[] =
     "To add a second machine, restart the relay so that it listens on the network (TCP and UDP):\n"
-    "    twofold relay --accept local --listen 0.0.0.0:7420\n"
+    "    twofold relay --accept owner --listen 0.0.0.0:7420\n"
     "In a second terminal, print a ticket. Replace HOST with this machine's address:\n"
     "    twofold invite laptop --address HOST:7420\n"
     "On the second machine, enroll with that TICKET, and use the relay by the name that you give it:\n"

@@ -138,10 +138,11 @@ const tf_help_page tf_help_pages[] = {
     },
     {
         .command = "relay",
-        .text = "By default, it listens only on this machine and accepts nobody. With --accept local, the programs on\n"
-                "this machine can use it under the name `local`. For other machines, add --listen 0.0.0.0:7420 and\n"
-                "see `twofold help invite`.\n",
-        .example = "twofold relay --accept local\n",
+        .text =
+            "By default, it listens only on this machine and accepts nobody. With --accept owner, your programs on\n"
+            "this machine can use it under the name `local`. For other machines, add --listen 0.0.0.0:7420 and\n"
+            "see `twofold help invite`.\n",
+        .example = "twofold relay --accept owner\n",
     },
     {
         .command = "example",

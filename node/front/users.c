@@ -343,6 +343,13 @@ const char *tf_login_recheck(tf_login *login, tf_users *users, const char *bar)
     return problem;
 }
 
+/* Guests have all rights where there are no rules, so a token then gives no fewer. */
+tf_standing tf_login_standing(const tf_login *login, const tf_users *users)
+{
+    const bool names_no_channel = login->claims != NULL && tf_json_get(login->claims, "channels") == NULL;
+    return names_no_channel && !tf_users_admit_guests(users) ? TF_STANDING_NEEDS_RULE : TF_STANDING_PLAIN;
+}
+
 const char *tf_login_admit(tf_login *login, tf_users *users, bool is_guest, tf_slice name)
 {
     if (tf_users_is_denied(users, name)) {

@@ -69,6 +69,7 @@ const char *tf_login_recheck(tf_login *login, tf_users *users, const char *bar);
 /* Admits, or checks again, a client whose credentials the front end has verified itself. The name is 1 to
  * TF_ANY_USER_NAME_MAX bytes, and need not be a valid user name; tf_user has its beginning. */
 const char *tf_login_admit(tf_login *login, tf_users *users, bool is_guest, tf_slice name);
+tf_standing tf_login_standing(const tf_login *login, const tf_users *users);
 /* False: the name is invalid. Without this call a guest gets a random name. */
 bool tf_login_set_guest_name(tf_login *login, tf_slice name);
 void tf_login_release(tf_login *login, tf_users *users);

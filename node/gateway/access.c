@@ -58,7 +58,9 @@ static const char *note_cause(tf_gw_conn *conn, const char *problem)
 
 const char *tf_gw_authenticate(tf_gw_conn *conn, tf_slice token)
 {
-    return note_cause(conn, tf_login_authenticate(&conn->caller.login, conn->gateway->users, token, guest_bar(conn)));
+    const char *problem = tf_login_authenticate(&conn->caller.login, conn->gateway->users, token, guest_bar(conn));
+    conn->caller.standing = tf_login_standing(&conn->caller.login, conn->gateway->users);
+    return note_cause(conn, problem);
 }
 
 void tf_gw_check_credentials(tf_gw_conn *conn)
@@ -67,6 +69,8 @@ void tf_gw_check_credentials(tf_gw_conn *conn)
     const char *problem = login->user == NULL ? NULL : tf_login_recheck(login, conn->gateway->users, guest_bar(conn));
     if (problem != NULL) {
         tf_gw_unauthorized(conn, "unauthorized", note_cause(conn, problem));
+    } else {
+        tf_caller_check_scope(&conn->caller, conn->gateway->users);
     }
     tf_gw_conn_wake(conn);
 }

@@ -219,6 +219,7 @@ void tf_join_open(tf_join *join, tf_caller *caller, tf_slice name)
     tf_args_open args = {.channel = tf_slice_str(join->name), .existing_only = is_read_only(join)};
     tf_port_config config = {.id = caller->login.user->id,
                              .instance = caller->instance,
+                             .standing = caller->standing,
                              .max_message = TF_MESSAGE_MAX,
                              .rates = &caller->login.user->rates,
                              .error = &join->error,
@@ -344,10 +345,13 @@ void tf_caller_abandon(tf_caller *caller)
     }
 }
 
-void tf_caller_check_scope(tf_caller *caller)
+void tf_caller_check_scope(tf_caller *caller, const tf_users *users)
 {
+    caller->standing = tf_login_standing(&caller->login, users);
     for (tf_join *join = NULL; (join = tf_caller_next_join(caller, join)) != NULL;) {
-        (void)check_scope(join);
+        if (check_scope(join) && join->port != NULL) {
+            tf_port_set_standing(join->port, tf_edge_now(), caller->standing);
+        }
     }
 }
 

@@ -54,6 +54,7 @@ struct tf_caller {
     const tf_join_handlers *handlers;
     tf_hub *hub;
     tf_login login;
+    tf_standing standing; /* of the login */
     tf_list joins;
     size_t join_count;
     size_t waiting;    /* sends that were never submitted */
@@ -97,8 +98,8 @@ void tf_caller_clear(tf_caller *caller, tf_users *users);
 tf_time tf_caller_run(tf_caller *caller, tf_time now);
 /* Ends all joins silently, and drops the sends that the hub has not accepted. */
 void tf_caller_abandon(tf_caller *caller);
-/* Ends the joins that the current token does not cover. */
-void tf_caller_check_scope(tf_caller *caller);
+/* Ends the joins that the current token does not cover. Call it after a new token or a reload. */
+void tf_caller_check_scope(tf_caller *caller, const tf_users *users);
 /* False while input has to pause: a join is not ready, or too many sends are unanswered. */
 bool tf_caller_takes_input(const tf_caller *caller);
 /* Iterates over its joins; start with NULL. */

@@ -16,7 +16,7 @@ bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right);
  * empty one: the list for a pattern, or that of all channels. */
 void tf_hub_report_unreadable(const tf_port *port, tf_slice pattern);
 void tf_hub_report_empty_list(const tf_port *port);
-bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_slice name, unsigned right);
+bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, tf_standing standing, tf_slice name, unsigned right);
 /* Records that references of the port's session rest on this right to a name: see tf_hub_has_lost_name. */
 void tf_hub_track_name(tf_port *port, tf_slice name, unsigned right);
 /* Records that messages of the channel may be queued until the peer has processed `until` messages of the session. */

@@ -32,7 +32,7 @@ bool tf_hub_members_has_left(const tf_hub *hub, const tf_node_id *key)
 
 static bool is_program_of_member(const tf_port *port)
 {
-    return tf_hub_is_in_group(port->hub) && port->conn->config.is_local && !port->config.limited;
+    return tf_hub_is_in_group(port->hub) && port->conn->config.is_local && port->config.standing != TF_STANDING_LIMITED;
 }
 
 static tf_err refuse(tf_rpc *rpc, tf_local promise, tf_refusal code, tf_slice message)

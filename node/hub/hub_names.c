@@ -26,7 +26,7 @@ typedef struct tf_publisher {
     uint64_t hash;
     size_t count; /* names; above 0 */
     tf_list entries;
-    bool limited; /* as its port was */
+    tf_standing standing;
 } tf_publisher;
 
 /* What is published: hash -> tf_name, tf_publisher, chained. */
@@ -209,7 +209,7 @@ static void collect_lost(const tf_hub *hub, const tf_publisher *by, bool keeps, 
 {
     for (tf_list_node *at = by->entries.head.next; at != &by->entries.head; at = at->next) {
         tf_name *name = TF_CONTAINER(at, tf_name, in_publisher);
-        if (!keeps || !tf_hub_key_may(hub, &by->id, by->limited, tf_slice_of(name->bytes, name->len), TF_RIGHT_WRITE)) {
+        if (!keeps || !tf_hub_key_may(hub, &by->id, by->standing, tf_slice_of(name->bytes, name->len), TF_RIGHT_WRITE)) {
             name->next_lost = *lost;
             *lost = name;
         }
@@ -224,14 +224,14 @@ static void withdraw_where(tf_hub *hub, const tf_node_id *id, tf_hub_keeps_names
     uint64_t value = 0;
     for (size_t position = 0; id == NULL && tf_map_next(&hub->names->publishers, &position, &hash, &value);) {
         for (tf_chain *at = tf_chain_of(value); at != NULL; at = at->next) {
-            const tf_publisher *by = TF_CONTAINER(at, tf_publisher, same_hash);
-            collect_lost(hub, by, keeps == NULL || keeps(ctx, &by->id, by->limited), &lost);
+            tf_publisher *by = TF_CONTAINER(at, tf_publisher, same_hash);
+            collect_lost(hub, by, keeps == NULL || keeps(ctx, &by->id, &by->standing), &lost);
         }
     }
-    const tf_publisher *one =
+    tf_publisher *one =
         id == NULL ? NULL : find_publisher(hub, id, hash_of(hub, tf_slice_of(id->bytes, sizeof(id->bytes))));
     if (one != NULL) {
-        collect_lost(hub, one, keeps(ctx, id, one->limited), &lost);
+        collect_lost(hub, one, keeps(ctx, id, &one->standing), &lost);
     }
     for (tf_name *next = NULL; lost != NULL; lost = next) {
         next = lost->next_lost;
@@ -308,7 +308,7 @@ static tf_refusal publish_new(tf_hub *hub, const tf_port *port, tf_slice text, t
     if (publisher == NULL) {
         return TF_REFUSAL_OVERLOADED;
     }
-    publisher->limited = port->config.limited;
+    publisher->standing = port->config.standing;
     bool done = publisher->count < TF_PUBLISHED_PER_PEER && add(hub, text, publisher, object);
     put_publisher(hub, publisher);
     return done ? TF_REFUSAL_NONE : TF_REFUSAL_OVERLOADED;

@@ -11,6 +11,8 @@ void tf_hub_notify(const tf_port_call *call, const char *event, tf_slice reason)
 /* The reason is the parts joined, and cut to fit. peer may be NULL. */
 void tf_hub_report(tf_hub *hub, const char *event, const tf_node_id *peer, tf_slice name, const tf_slice *parts,
                    size_t count);
+/* Reports that the port may read no channel of a list. `which` completes the words "any channel". */
+void tf_hub_report_no_read_right(const tf_port *port, tf_slice pattern, tf_slice which);
 TF_MUST_CHECK tf_err tf_hub_refuse_with(const tf_port_call *call, tf_slice client_id, tf_refusal refusal,
                                         tf_slice message);
 void tf_hub_notify_step(tf_hub *hub, int64_t step_ms);

@@ -12,6 +12,7 @@ typedef struct key_set {
     uint8_t *groups;
     size_t groups_len;
     bool owner;
+    bool none;
 } key_set;
 
 enum { READERS, WRITERS, MANAGERS, SETS };
@@ -140,6 +141,7 @@ tf_err tf_hub_rights_new(tf_hub_rights **out, const tf_mem *mem, const tf_hub_ru
 static bool set_members(const tf_mem *mem, const tf_hub_members *members, key_set *out)
 {
     out->owner = members->owner;
+    out->none = members->none;
     if (members->groups.len == 0) {
         return true;
     }
@@ -200,7 +202,7 @@ void tf_hub_rights_free(tf_hub_rights *rights)
 
 static bool is_same_set(const key_set *a, const key_set *b)
 {
-    return a->any == b->any && a->owner == b->owner && a->count == b->count &&
+    return a->any == b->any && a->owner == b->owner && a->none == b->none && a->count == b->count &&
            (a->count == 0 || memcmp(a->keys, b->keys, a->count * sizeof(*a->keys)) == 0) &&
            tf_slice_eq(tf_slice_of(a->groups, a->groups_len), tf_slice_of(b->groups, b->groups_len));
 }
@@ -307,27 +309,42 @@ static unsigned adjust_for_copy(const tf_hub_rights *rights, const tf_node_id *k
     return reads_original ? found | TF_RIGHT_READ : found;
 }
 
-static unsigned look_up(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel, bool with_any)
+bool tf_hub_rights_are_open(const tf_hub_rights *rights, tf_standing standing)
+{
+    return rights == NULL && standing != TF_STANDING_NEEDS_RULE && standing != TF_STANDING_LIMITED;
+}
+
+/* The rules of a program that embeds a node cannot name managers, so their writers manage too. */
+static bool lets_writer_manage(const tf_hub_rights *rights, const rule *r, tf_standing standing)
+{
+    return !r->has_managers && (standing == TF_STANDING_LOCAL || rights->roster == NULL);
+}
+
+unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_standing standing, tf_slice channel)
 {
     static const unsigned bits[SETS] = {TF_RIGHT_READ, TF_RIGHT_WRITE, TF_RIGHT_MANAGE};
+    if (rights == NULL) {
+        return tf_hub_rights_are_open(rights, standing) ? TF_RIGHTS_ALL : 0u;
+    }
     tf_slice peer;
     const rule *r = rule_for(rights, channel, &peer);
-    unsigned found = r != NULL && r->has_managers ? TF_RULE_HAS_MANAGERS : 0u;
+    unsigned found = 0;
+    unsigned refused = 0;
     for (size_t i = 0; r != NULL && i < SETS; i++) {
-        found |= (with_any && r->sets[i].any) || names(rights, &r->sets[i], key, peer) ? bits[i] : 0u;
+        const key_set *set = &r->sets[i];
+        found |= (set->any && standing != TF_STANDING_LIMITED) || names(rights, set, key, peer) ? bits[i] : 0u;
+        refused |= set->none ? bits[i] : 0u;
+    }
+    if ((found & TF_RIGHT_WRITE) != 0 && lets_writer_manage(rights, r, standing)) {
+        found |= TF_RIGHT_MANAGE;
     }
     original of;
-    return find_original(rights, channel, r, &of) ? adjust_for_copy(rights, key, &of, found) : found;
-}
-
-unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
-{
-    return look_up(rights, key, channel, false);
-}
-
-unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
-{
-    return look_up(rights, key, channel, true);
+    if (standing == TF_STANDING_OWNER) {
+        found = TF_RIGHTS_ALL;
+    } else if (find_original(rights, channel, r, &of)) {
+        found = adjust_for_copy(rights, key, &of, found);
+    }
+    return found & ~refused;
 }
 
 /* True if the rule's pattern, with one of the key's names for {peer}, has a name in common with `pattern`. */

@@ -6,13 +6,14 @@
 
 #include "node/base/marks.h"
 #include "node/base/roster.h"
+#include "node/base/standing.h"
 #include "node/hub/public.h"
 #include "proto/limits.h"
 #include "proto/types.h"
 
 /* Beyond those of public.h: */
-#define TF_RIGHT_MANAGE 4u      /* trim, close, delete, forget keys or another's cursor */
-#define TF_RULE_HAS_MANAGERS 8u /* not a right: the rule has a list for TF_RIGHT_MANAGE, so write does not imply it */
+#define TF_RIGHT_MANAGE 4u /* trim, close, delete, forget keys or another's cursor */
+#define TF_RIGHTS_ALL (TF_RIGHT_READ | TF_RIGHT_WRITE | TF_RIGHT_MANAGE)
 
 typedef struct tf_hub_rights tf_hub_rights;
 
@@ -20,6 +21,7 @@ typedef struct tf_hub_rights tf_hub_rights;
 typedef struct tf_hub_members {
     tf_slice groups; /* see tf_roster_is_listed */
     bool owner;      /* the peer whose name {peer} has matched */
+    bool none;       /* the list refuses even TF_STANDING_OWNER */
 } tf_hub_members;
 
 /* The parts of a rule that the public tf_hub_rule cannot hold. */
@@ -52,13 +54,13 @@ void tf_hub_rights_free(tf_hub_rights *rights);
 /* True if both have the same rules and roster. Either may be NULL. */
 bool tf_hub_rights_eq(const tf_hub_rights *a, const tf_hub_rights *b);
 
-/* What that key may do with the channel of that name: TF_RIGHT_ bits. A bounded number of steps: the rules, and twice
- * the logarithm of the keys. */
-unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel);
-/* The same without what `any` grants. */
-unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel);
+/* What that key may do with the channel of that name: TF_RIGHT_ bits. `rights` NULL: there are no rules. A bounded number
+ * of steps: the rules, and twice the logarithm of the keys. */
+unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_standing standing, tf_slice channel);
+/* True if there are no rules, and that gives this standing all rights. */
+bool tf_hub_rights_are_open(const tf_hub_rights *rights, tf_standing standing);
 /* False only if the key can read no name that matches the pattern. It leaves out what a keeper's copies inherit.
- * Without `with_any`, it counts as tf_hub_rights_named does. */
+ * Without `with_any`, it leaves out what `any` grants. */
 bool tf_hub_rights_may_read_under(const tf_hub_rights *rights, const tf_node_id *key, tf_slice pattern, bool with_any);
 /* True if some rule lets the key read, other than as {peer}. */
 bool tf_hub_rights_list_reader(const tf_hub_rights *rights, const tf_node_id *key, bool with_any);
@@ -85,9 +87,9 @@ struct tf_conn;
 /* Takes the rights, which may be NULL as in tf_hub_set_rights, and ends what they no longer allow. */
 void tf_hub_use_rights(struct tf_hub *hub, tf_time now, tf_hub_rights *rights);
 const tf_hub_rights *tf_hub_get_rights(const struct tf_hub *hub);
-/* After a change of the roster: ends what all sessions, or one, may no longer do. The second returns false if the
- * session must restart for that. */
+/* After a change of the roster: ends what all sessions, or one, may no longer do. The second also sets its
+ * standing, and returns false if the session must restart for that. */
 void tf_hub_review_all(struct tf_hub *hub, tf_time now);
-bool tf_hub_review_conn(struct tf_hub *hub, tf_time now, struct tf_conn *conn);
+bool tf_hub_review_conn(struct tf_hub *hub, tf_time now, struct tf_conn *conn, tf_standing standing);
 
 #endif

@@ -101,8 +101,8 @@ tf_time tf_port_rates_charge(tf_port_rates *rates, const tf_hub *hub, uint64_t b
 typedef struct tf_port_config {
     tf_node_id id; /* origin of sends, owner of cursors, subject of access rules */
     uint64_t instance;
+    tf_standing standing;
     bool relay;           /* may state another origin (S1) */
-    bool limited;         /* it has only the rights that name it */
     bool all_rights;      /* exempt from access rules */
     bool for_tables;      /* it opens the channels of tables and no others: see hub_table.h */
     bool small_meta;      /* the caller gets no meta above TF_META_SMALL */
@@ -121,6 +121,8 @@ TF_MUST_CHECK tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const 
 /* Ends its subscriptions. Accepted sends are still committed. NULL is fine. */
 void tf_port_free(tf_port *port);
 void *tf_port_owner(const tf_port *port);
+/* Ends the subscriptions and reads that the new standing does not allow. */
+void tf_port_set_standing(tf_port *port, tf_time now, tf_standing standing);
 /* Answers waiting reads and feeds lagging subscriptions. Call it after `wake` and when there is room again. Sets *more
  * if its budget ran out. */
 TF_MUST_CHECK tf_err tf_port_serve(tf_port *port, bool *more);

@@ -212,7 +212,7 @@ tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
     tf_port *port = NULL;
     tf_port_config config = {.id = conn->config.link.peer,
                              .instance = conn->config.link.peer_instance,
-                             .limited = conn->config.limited,
+                             .standing = conn->config.standing,
                              .relay = conn->config.relay,
                              .small_meta = conn->config.small_meta,
                              .counts_requests = true,

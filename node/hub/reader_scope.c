@@ -160,7 +160,7 @@ bool tf_reader_scope_is_barred(const tf_hub *hub, const tf_node_id *owner, tf_sl
 {
     const bool is_known = tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_ENROLLED) ||
                           tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_CONFIGURED);
-    return is_known && !tf_hub_key_may(hub, owner, false, channel, TF_RIGHT_READ);
+    return is_known && !tf_hub_key_may(hub, owner, TF_STANDING_PLAIN, channel, TF_RIGHT_READ);
 }
 
 /* A cursor that its key may no longer use shows that the rule of that channel once gave it the right. */

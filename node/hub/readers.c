@@ -257,7 +257,7 @@ bool tf_readers_is_heir(const tf_hub *hub, tf_slice channel, const tf_node_id *o
     }
     if (tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_ENROLLED)) {
         return tf_readers_is_addressee(hub, channel, key) &&
-               (tf_hub_rights_of(hub->rights, owner, channel) & TF_RIGHT_READ) == 0;
+               (tf_hub_rights_of(hub->rights, owner, TF_STANDING_PLAIN, channel) & TF_RIGHT_READ) == 0;
     }
     return hub->succession != NULL && hub->succession->has_succeeded(hub->succession_ctx, owner, key);
 }

@@ -6,6 +6,7 @@
 #ifndef TF_NODE_CONN_H
 #define TF_NODE_CONN_H
 
+#include "node/base/standing.h"
 #include "node/rpc/compression.h"
 #include "paths/link.h"
 #include "proto/session.h"
@@ -21,7 +22,7 @@ typedef struct tf_conn_config {
     bool pipelines;  /* the feature "pipeline" was agreed */
     bool relay;                /* the peer has the `relay` right: the origin it states is believed (S1) */
     bool exclusive;            /* the peer is the only node with its key, as a relay is */
-    bool limited;              /* the peer has only the rights that name it */
+    tf_standing standing;
     bool is_local;             /* the peer connected from this machine, and so has its clock */
     uint32_t peer_max_in_flight; /* announced by the peer: sends that may be unacked towards it */
     uint32_t parts_limit;        /* bytes of unfinished messages that we accept; 0: "parts" was not agreed */

@@ -31,9 +31,9 @@ struct tf_connection {
     tf_time contested_at;     /* when another instance with its key was last refused; 0: never */
     struct tf_direct *direct; /* direct.c */
     tf_carrier carrier;       /* node_mesh.c */
+    tf_standing standing;     /* grants.c */
     bool relayed;             /* it has had a circuit */
     bool is_local;            /* accepted, and all its handshakes came from loopback without a circuit */
-    bool limited;             /* tf_node_limits_rights, at its start */
     bool had_rival;           /* at the last flush */
     bool announced;           /* peer was told that messages flow */
     bool failed;              /* ended by an error or a CLOSE: flush, then free */

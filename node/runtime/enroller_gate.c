@@ -34,6 +34,11 @@ void tf_gate_prepare(const tf_gate *gate, tf_stream *stream)
     }
 }
 
+bool tf_gate_is_unsure(const tf_gate *gate)
+{
+    return gate->enroller.state != NULL && gate->enroller.state(gate->enroller.ctx) == TF_ENROLLER_UNSURE;
+}
+
 bool tf_gate_read(const tf_gate *gate, tf_slice hello, tf_enroll_request *out)
 {
     uint8_t bytes[TF_ENROLL_REQUEST_MAX];

@@ -28,6 +28,8 @@ typedef struct tf_gate_ticket {
 void tf_gate_set(tf_gate *gate, const tf_enroller *enroller);
 /* Call it before the TLS handshake of a stream that does not come through a circuit. */
 void tf_gate_prepare(const tf_gate *gate, tf_stream *stream);
+/* True while keys may be enrolled that the node does not know. */
+bool tf_gate_is_unsure(const tf_gate *gate);
 /* Reads the request in a HELLO's payload. False: there is none, or nobody to answer it. */
 bool tf_gate_read(const tf_gate *gate, tf_slice hello, tf_enroll_request *out);
 /* Takes a request with a secret. True: the enroller has to decide before the WELCOME. */

@@ -11,6 +11,8 @@
 #include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
 
+#define RIGHTS_CHANGED "the rights of this key have changed"
+
 typedef struct tf_grants {
     tf_admission admission;
     tf_grant *list; /* sorted by id; one more than count */
@@ -18,7 +20,8 @@ typedef struct tf_grants {
     tf_roster *roster;
     tf_stream_env local_server; /* admits every key; made when first needed */
     bool is_held;
-    bool has_new_groups; /* since the hub's last review */
+    bool has_explained_refusal; /* since the grants were set */
+    bool has_new_groups;        /* since the hub's last review */
     void (*enrolled_changed)(void *ctx, const char *name);
     void *watcher;
 } tf_grants;
@@ -81,9 +84,14 @@ bool tf_node_allows(const tf_node *node, const tf_node_id *id)
     return allowed;
 }
 
+static bool is_for_loopback(tf_admission admission)
+{
+    return admission == TF_ADMIT_LOOPBACK || admission == TF_ADMIT_OWNER;
+}
+
 static bool admits_all(const tf_node *node, bool is_local)
 {
-    return node->grants->admission == TF_ADMIT_ANY || (is_local && node->grants->admission == TF_ADMIT_LOOPBACK);
+    return node->grants->admission == TF_ADMIT_ANY || (is_local && is_for_loopback(node->grants->admission));
 }
 
 bool tf_node_admits(const tf_node *node, const tf_node_id *id, bool is_local)
@@ -98,12 +106,12 @@ bool tf_node_admits_via(const tf_node *node, const tf_node_id *id, bool is_local
 
 const tf_stream_env *tf_node_server_for(const tf_node *node, bool is_local)
 {
-    return is_local && node->grants->admission == TF_ADMIT_LOOPBACK ? &node->grants->local_server : &node->server;
+    return is_local && is_for_loopback(node->grants->admission) ? &node->grants->local_server : &node->server;
 }
 
 bool tf_node_confines(const tf_node *node, const tf_node_id *id)
 {
-    return node->grants->admission == TF_ADMIT_LOOPBACK && !is_allowed_itself(node, id);
+    return is_for_loopback(node->grants->admission) && !is_allowed_itself(node, id);
 }
 
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id)
@@ -169,7 +177,7 @@ static tf_err prepare(tf_node *node, tf_admission admission)
         }
     }
     tf_stream_env *server = &node->grants->local_server;
-    if (admission != TF_ADMIT_LOOPBACK || server->tls != NULL) {
+    if (!is_for_loopback(admission) || server->tls != NULL) {
         return TF_OK;
     }
     *server = node->server;
@@ -217,6 +225,19 @@ static tf_err replace_grants(tf_node *node, const tf_node_grant *grants, const c
     return TF_OK;
 }
 
+/* An owner is checked in its handshake. This does not wait for a review, so that no subscription is judged by the rules
+ * that were written for the other kind of admission. */
+static void restart_local_programs(tf_node *node)
+{
+    tf_connection *next = NULL;
+    for (tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = next) {
+        next = c->next;
+        if (c->standing == TF_STANDING_LOCAL || c->standing == TF_STANDING_OWNER) {
+            tf_connection_close(c, TF_CLOSE_NORMAL, RIGHTS_CHANGED);
+        }
+    }
+}
+
 tf_err tf_node_set_group_grants(tf_node *node, const tf_node_grant *grants, const char *const *groups, size_t count,
                                 tf_admission admission)
 {
@@ -228,8 +249,13 @@ tf_err tf_node_set_group_grants(tf_node *node, const tf_node_grant *grants, cons
     if (err != TF_OK) {
         return err;
     }
+    const bool changes_owners = (admission == TF_ADMIT_OWNER) != (node->grants->admission == TF_ADMIT_OWNER);
     node->grants->admission = admission;
+    node->grants->has_explained_refusal = false;
     if (node->hub != NULL) {
+        if (changes_owners) {
+            restart_local_programs(node);
+        }
         tf_node_review_rights(node);
     }
     return TF_OK;
@@ -251,7 +277,7 @@ static bool is_trusted_by_dial(const tf_node *node, const tf_node_id *id)
     return peer != NULL && !peer->had_grant;
 }
 
-bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id, bool is_local)
+static bool limits_rights(const tf_node *node, const tf_node_id *id, bool is_local)
 {
     const tf_grant *grant = tf_node_grant_of(node, id);
     if (grant != NULL) {
@@ -265,33 +291,87 @@ bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id, bool is_lo
     return !has_own_standing && tf_node_find_key(node, id) != NULL;
 }
 
+/* The key's configured or enrolled entry, if that has an access group. */
+static const tf_known_key *find_grouped(const tf_node *node, const tf_node_id *id)
+{
+    const tf_known_key *at = NULL;
+    do {
+        at = tf_roster_next(node->grants->roster, id, at);
+    } while (at != NULL && (at->kind == TF_KNOWN_CALLER || at->groups[0] == '\0'));
+    return at;
+}
+
+/* A node that admits any key gives all rights to strangers, so it gains nothing from refusing a group. */
+tf_standing tf_node_standing(const tf_node *node, const tf_node_id *id, bool is_local)
+{
+    const tf_known_key *known = tf_node_find_key(node, id);
+    const tf_admission admission = node->grants->admission;
+    if (limits_rights(node, id, is_local)) {
+        return TF_STANDING_LIMITED;
+    }
+    if (is_local && admission != TF_ADMIT_KNOWN && (known == NULL || known->kind == TF_KNOWN_CALLER)) {
+        return admission == TF_ADMIT_OWNER ? TF_STANDING_OWNER : TF_STANDING_LOCAL;
+    }
+    return admission != TF_ADMIT_ANY && find_grouped(node, id) != NULL ? TF_STANDING_NEEDS_RULE : TF_STANDING_PLAIN;
+}
+
+void tf_node_explain_refusal(tf_node *node, const tf_node_id *id, unsigned right, tf_slice channel)
+{
+    char remedy[TF_WHY_MAX];
+    if (tf_hub_get_rights(node->hub) != NULL || node->grants->has_explained_refusal ||
+        tf_node_standing(node, id, false) != TF_STANDING_NEEDS_RULE) {
+        return;
+    }
+    const char *groups = find_grouped(node, id)->groups;
+    const char *lines = right == TF_RIGHT_READ ? "read" : "read or write";
+    if (right == TF_RIGHT_WRITE || right == TF_RIGHT_MANAGE) {
+        lines = right == TF_RIGHT_WRITE ? "write" : "manage";
+    }
+    (void)tf_why(remedy, "add %s = group:%.*s to a [channel] section that matches the name, and reload", lines,
+                 (int)strcspn(groups, ","), groups);
+    TF_LOG_ABOUT(node, id, TF_LOG_WARN, "no_access_rules", tf_log_bytes("name", channel), tf_log_str("remedy", remedy));
+    node->grants->has_explained_refusal = true;
+}
+
+static bool is_limited(const tf_connection *c)
+{
+    return c->standing == TF_STANDING_LIMITED;
+}
+
 /* A session that we dialled needs no grant if it is limited. */
 static bool is_authorized(const tf_connection *c)
 {
     return tf_node_admits(c->node, &c->peer_id, c->is_local) ||
-           (c->agreed.dialler && (c->limited || is_trusted_by_dial(c->node, &c->peer_id)));
+           (c->agreed.dialler && (is_limited(c) || is_trusted_by_dial(c->node, &c->peer_id)));
 }
 
-static bool keeps_names_from(const tf_node *node, const tf_node_id *id, bool was_limited, bool is_local)
+/* Only a new session can become limited, stop being so, or become an owner. */
+static bool may_become(tf_standing old, tf_standing next)
 {
-    return (tf_node_admits(node, id, is_local) || tf_peer_find(node, id) != NULL) &&
-           was_limited == tf_node_limits_rights(node, id, is_local);
+    return next == old || (old != TF_STANDING_LIMITED && next != TF_STANDING_LIMITED && next != TF_STANDING_OWNER);
+}
+
+static bool keeps_names_from(const tf_node *node, const tf_node_id *id, tf_standing *standing, bool is_local)
+{
+    const tf_standing old = *standing;
+    *standing = tf_node_standing(node, id, is_local);
+    return (tf_node_admits(node, id, is_local) || tf_peer_find(node, id) != NULL) && may_become(old, *standing);
 }
 
 /* A name outlasts its session, so it may have come from loopback. */
-static bool keeps_names(void *ctx, const tf_node_id *id, bool was_limited)
+static bool keeps_names(void *ctx, const tf_node_id *id, tf_standing *standing)
 {
-    return keeps_names_from(ctx, id, was_limited, !was_limited);
+    return keeps_names_from(ctx, id, standing, *standing != TF_STANDING_LIMITED);
 }
 
 /* After a change to this key, only a remaining session shows that it is local. */
-static bool changed_key_keeps_names(void *ctx, const tf_node_id *id, bool was_limited)
+static bool changed_key_keeps_names(void *ctx, const tf_node_id *id, tf_standing *standing)
 {
     bool is_local = false;
-    for (const tf_connection *c = NULL; !was_limited && (c = tf_connection_next_of(ctx, id, c)) != NULL;) {
+    for (const tf_connection *c = NULL; (c = tf_connection_next_of(ctx, id, c)) != NULL;) {
         is_local = is_local || c->is_local;
     }
-    return keeps_names_from(ctx, id, was_limited, is_local);
+    return keeps_names_from(ctx, id, standing, is_local && *standing != TF_STANDING_LIMITED);
 }
 
 static bool has_withdrawn_backlog(const tf_connection *c)
@@ -309,19 +389,26 @@ static void close_unauthorized(tf_connection *c, const char *cause)
     tf_connection_close(c, TF_CLOSE_REFUSED, reason);
 }
 
-static void review_session(tf_connection *c, bool must_restart, const char *cause)
+static void review_session(tf_connection *c, bool is_key_changed, const char *cause)
 {
     tf_node *node = c->node;
-    bool limited = tf_node_limits_rights(node, &c->peer_id, c->is_local);
-    if (!is_authorized(c) || (limited && !c->limited)) {
+    const tf_standing standing = tf_node_standing(node, &c->peer_id, c->is_local);
+    bool must_restart = !may_become(c->standing, standing);
+    const bool loses_circuits = must_restart && !is_limited(c);
+    if (is_key_changed || standing != c->standing) {
+        c->standing = must_restart ? c->standing : standing;
+        must_restart = !tf_hub_review_conn(node->hub, tf_edge_now(), c->conn, c->standing) || must_restart;
+        tf_pipes_review_conn(tf_services_pipes(node), c->conn);
+    }
+    if (!is_authorized(c) || loses_circuits) {
         tf_circuits_withdraw(tf_mesh_circuits(node), c->conn);
     }
     if (!is_authorized(c)) {
         close_unauthorized(c, cause);
     } else if (tf_hub_is_relay(c->conn) != tf_node_trusts_as_relay(node, &c->peer_id)) {
         tf_connection_close(c, TF_CLOSE_NORMAL, "the relay right has changed");
-    } else if (limited != c->limited || must_restart) {
-        tf_connection_close(c, TF_CLOSE_NORMAL, "the rights of this key have changed");
+    } else if (must_restart) {
+        tf_connection_close(c, TF_CLOSE_NORMAL, RIGHTS_CHANGED);
     } else if (tf_hub_has_lost_name(c->conn)) {
         tf_connection_close(c, TF_CLOSE_NORMAL, "the right to an object's name was withdrawn");
     } else if (has_withdrawn_backlog(c)) {
@@ -365,9 +452,7 @@ static void review_key(tf_node *node, tf_node_id id, const char *cause)
     tf_connection *next = NULL;
     for (tf_connection *c = tf_connection_next_of(node, &id, NULL); c != NULL; c = next) {
         next = tf_connection_next_of(node, &id, c);
-        bool can_continue = tf_hub_review_conn(node->hub, tf_edge_now(), c->conn);
-        tf_pipes_review_conn(tf_services_pipes(node), c->conn);
-        review_session(c, !can_continue, cause);
+        review_session(c, true, cause);
     }
     tf_hub_review_publisher(node->hub, tf_edge_now(), &id, changed_key_keeps_names, node);
     node->awake = true;

@@ -7,7 +7,13 @@
 #include "node/base/roster.h"
 #include "node/twofold.h"
 
-typedef enum tf_admission { TF_ADMIT_KNOWN, TF_ADMIT_ANY, TF_ADMIT_LOOPBACK } tf_admission;
+/* Which unknown keys a node admits. */
+typedef enum tf_admission {
+    TF_ADMIT_KNOWN, /* none */
+    TF_ADMIT_ANY,
+    TF_ADMIT_LOOPBACK,
+    TF_ADMIT_OWNER /* those on loopback that node/sys/socket_owner.h accepts */
+} tf_admission;
 
 /* Like tf_node_set_grants. `groups` is NULL, or has for each grant a list that is separated by commas. */
 TF_MUST_CHECK tf_err tf_node_set_group_grants(tf_node *node, const tf_node_grant *grants, const char *const *groups,

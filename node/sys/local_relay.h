@@ -7,7 +7,7 @@
 
 #define TF_LOCAL_RELAY_POLL TF_SECOND /* no event comes if the relay tells its key, but refuses ours */
 #define TF_LOCAL_RELAY_ABSENT                                                                                          \
-    "no relay on this machine answers for port %u; start it, as with 'twofold relay --accept local', or name its "     \
+    "no relay on this machine answers for port %u; start it, as with 'twofold relay --accept owner', or name its "     \
     "port as local:PORT"
 
 /* True for local or local:PORT, with or without ?OPTIONS. */

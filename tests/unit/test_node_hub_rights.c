@@ -36,12 +36,12 @@ START_TEST(rights_first_rule_that_matches_counts)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         const tf_node_id *who[] = {&a, &b, &c};
         for (size_t k = 0; k < 3; k++) {
-            ck_assert_uint_eq(tf_hub_rights_of(rights, who[k], tf_slice_str(rows[i].channel)), rows[i].expected[k]);
+            ck_assert_uint_eq(tf_hub_rights_of(rights, who[k], TF_STANDING_PLAIN, tf_slice_str(rows[i].channel)), rows[i].expected[k]);
         }
     }
     tf_hub_rights_free(rights);
     ck_assert_int_eq(tf_hub_rights_new(&rights, &heap.mem, rules, 0), TF_OK);
-    ck_assert_uint_eq(tf_hub_rights_of(rights, &a, tf_slice_str("log/a")), 0);
+    ck_assert_uint_eq(tf_hub_rights_of(rights, &a, TF_STANDING_PLAIN, tf_slice_str("log/a")), 0);
     tf_hub_rights_free(rights);
     tf_hub_rights_free(NULL);
     ck_assert_uint_eq(heap.live_blocks, 0);
@@ -68,7 +68,7 @@ START_TEST(rights_keys_are_found_in_sets_of_any_order)
         ck_assert_int_eq(tf_hub_rights_new(&rights, &heap.mem, &rule, 1), TF_OK);
         for (uint8_t number = 0; number < 100; number++) {
             tf_node_id id = world_id(number);
-            ck_assert_uint_eq(tf_hub_rights_of(rights, &id, tf_slice_str("c")), there[number] ? READ : 0u);
+            ck_assert_uint_eq(tf_hub_rights_of(rights, &id, TF_STANDING_PLAIN, tf_slice_str("c")), there[number] ? READ : 0u);
         }
         tf_hub_rights_free(rights);
     }

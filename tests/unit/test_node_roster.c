@@ -76,7 +76,7 @@ static tf_hub_rights *fleet_rights(void)
 static unsigned rights_of(const tf_hub_rights *rights, uint32_t number, const char *channel)
 {
     tf_node_id key = id(number);
-    return tf_hub_rights_of(rights, &key, S(channel)) & (R | W | M);
+    return tf_hub_rights_of(rights, &key, TF_STANDING_PLAIN, S(channel)) & (R | W | M);
 }
 
 START_TEST(rights_follow_whole_names_and_whole_groups)

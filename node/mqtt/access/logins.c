@@ -583,8 +583,10 @@ static bool channel_allows(tf_mqtt_login *login, tf_slice channel, unsigned righ
     }
     const tf_hub *hub = login->logins->hub;
     const tf_node_id *id = &login->identity.id;
-    bool reads = has_acl || tf_hub_key_may(hub, id, false, channel, TF_RIGHT_READ);
-    bool writes = has_acl || tf_hub_key_may(hub, id, false, channel, TF_RIGHT_WRITE);
+    /* An ACL file replaces the channel's lists, but `none` still holds. */
+    const tf_standing standing = has_acl ? TF_STANDING_OWNER : tf_login_standing(&login->user, login->logins->users);
+    bool reads = tf_hub_key_may(hub, id, standing, channel, TF_RIGHT_READ);
+    bool writes = tf_hub_key_may(hub, id, standing, channel, TF_RIGHT_WRITE);
     writes = writes && !tf_token_is_read_only(login->user.claims);
     login->rights = (reads ? TF_RIGHT_READ : 0) | (writes ? TF_RIGHT_WRITE : 0);
     login->rights = tf_token_allows(login->user.claims, channel) ? login->rights : 0;

@@ -23,7 +23,8 @@ typedef struct search {
 static bool may_read(const search *s, const tf_group_member *member)
 {
     return !tf_roster_is_member(tf_hub_rights_roster(s->rights), &member->key) ||
-           (tf_hub_rights_named(s->rights, &member->key, tf_slice_str(s->channel)) & TF_RIGHT_READ) != 0;
+           (tf_hub_rights_of(s->rights, &member->key, TF_STANDING_LIMITED, tf_slice_str(s->channel)) & TF_RIGHT_READ) !=
+               0;
 }
 
 static void assign(search *s, size_t index, role found)
