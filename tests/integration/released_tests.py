@@ -9,6 +9,9 @@ import lib
 import releases
 
 HANG = 600  # for a whole script, whose tests have their own limits
+# The changelog's step for a relay without access rules, in the release's helpers: a token names its channels.
+TOKEN_STEPS = {"user, *options]": 'user, *options, *(() if "--channel" in options else ("--channel", "*"))]',
+               '{"sub": "alice", **claims}': '{"sub": "alice", "channels": ["*"], **claims}'}
 
 
 def extract(world, packages=("python",)):
@@ -21,6 +24,9 @@ def extract(world, packages=("python",)):
     # Both generations of tests share the npm packages in the build folder, so they need the same lock file.
     for file in Path(releases.ROOT).glob("tests/interop/websocket/package*.json"):
         shutil.copy(file, source / "tests/interop/websocket")
+    for helper in source.glob("tests/interop/*/clients.py"):
+        for old, new in TOKEN_STEPS.items():
+            helper.write_text(helper.read_text("utf-8").replace(old, new), "utf-8")
     return source
 
 

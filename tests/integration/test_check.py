@@ -43,11 +43,11 @@ def test_rights_that_leave_out_the_group_are_named(world):
     for text in (robot, robot.replace("eth*,en*,wl*", "eth0, wlan0\nlan = br0"),
                  '[channel "all/secret"]\nread = any\nwrite = any\n' + robot):
         assert check(world, text, OK) == []
-    granted = '"]\nread = any, group:team@east'
+    granted = '"]\nread = group:team@east'
     for right, wrong, words in (
-            ("all/*" + granted, 'all/*"]\nread = any, group:team', "cannot pull all/*"),
-            ("all/files" + granted, 'all/files"]\nread = any, group:Team@east', "cannot pull all/files"),
-            ('to/{peer}"]\nread = any, {peer}', 'to/{peer}"]\nread = any', "cannot pull to/{self}:"),
+            ("all/*" + granted, 'all/*"]\nread = group:team', "cannot pull all/*"),
+            ("all/files" + granted, 'all/files"]\nread = group:Team@east', "cannot pull all/files"),
+            ('to/{peer}"]\nread = {peer}', 'to/{peer}"]\nread = any', "cannot pull to/{self}:"),
             ('"to/{peer}/*"', '"too/{peer}/*"', "cannot pull to/{self}/*: it needs a [channel] section"),
             ('"live/*"', '"life/*"', "cannot pull live/*: it needs a [channel] section"),
             ("api/*" + granted, 'api/*"]\nread = any', "cannot call api/*"),
@@ -60,7 +60,7 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
     def example(name):
         text = manual.example(name).replace("password_file = /etc/twofold/passwords", "anonymous = yes")
         text = text.replace("10.0.0.1", "127.0.0.1")
-        return text.replace("TICKET", ticket).replace("accept = local", "accept = local\nname = car7")
+        return text.replace("TICKET", ticket).replace("accept = owner", "accept = owner\nname = car7")
 
     world.relay(data="depot")
     ticket = world.twofold("invite", "--data", "depot").ends(OK)[0].decode().strip()

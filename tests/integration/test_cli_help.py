@@ -14,7 +14,7 @@ import postgres
 from lib import NEGATIVE, OK, REFUSED, UNREACHABLE, USAGE, check_rows
 
 URI_FORM = "twofold://NODEID@HOST:PORT"
-FIRST_RELAY = "twofold relay --accept local"
+FIRST_RELAY = "twofold relay --accept owner"
 
 
 def help_of(world, *topic):
@@ -328,13 +328,13 @@ def test_refused_client_learns_both_ways_in(world):
     for command in uri_commands(local):
         out, err = world.twofold(*command).ends(REFUSED)
         said = out.decode() + err
-        assert "--accept local" in said and "twofold invite" in said, (command, said)
+        assert "--accept owner" in said and "twofold invite" in said, (command, said)
 
 
 def test_relay_that_accepts_nobody_says_so(world):
     relay = world.relay(allow=())
     line = relay.err.wait_match(r"event=accepts_nobody .*\n")[0].decode()
-    assert relay.uri in line and "--accept local" in line and "twofold invite" in line, line
+    assert relay.uri in line and "--accept owner" in line and "twofold invite" in line, line
     world.twofold("invite", "--data", "relay", "car", "--key", world.id("pub")).ends(OK)
     machine.stop(relay)
     enrolled = world.relay(allow=())

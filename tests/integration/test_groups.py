@@ -56,7 +56,7 @@ def test_vehicle_reaches_only_its_own_channels_and_names(world):
     assert info["head"] == 1 and info["max_count"] == 7, info
 
 
-def test_manage_takes_trimming_and_deleting_from_writers(world):
+def test_only_managers_trim_and_delete(world):
     depot = Relay(world, "a", keys(world, "car1", "pub") + '[channel "kept"]\nwrite = car1\nmanage = pub\n'
                   '[channel "plain"]\nwrite = car1\n')
     verbs = [("trim", "--before", "2"), ("forget-keys",), ("forget-cursor", "c", "--owner", world.id("sub")),
@@ -67,8 +67,9 @@ def test_manage_takes_trimming_and_deleting_from_writers(world):
         assert 'no manage right in [channel "kept"]' in message, message
     for verb, *more in verbs:
         run(world, "pub", "channel " + verb, depot, "kept", *more).ends(OK)
-    run(world, "car1", "channel delete", depot, "plain").ends(OK)
-    assert not run(world, "car1", "channel ls", depot, "--json").succeeds()
+    for message in refused(*(run(world, "car1", "channel " + verb, depot, "plain", *more) for verb, *more in verbs)):
+        assert 'no manage right in [channel "plain"]' in message, message
+    assert b"kept" not in run(world, "car1", "channel ls", depot, "--json").succeeds()
 
 
 def check_limit(world, first, second):

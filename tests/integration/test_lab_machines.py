@@ -286,7 +286,7 @@ def test_subclass_keeps_its_own_attributes(world):
 
 
 def test_machine_fails_with_a_file_that_fails_on_a_real_node(world):
-    vehicle = manual.example("vehicle").replace("accept = local", "")
+    vehicle = manual.example("vehicle").replace("accept = owner", "")
     mistyped = vehicle.replace("metered=wwan0", "metered=wwan1")
     with_uri = mistyped.replace("ticket = TICKET\noptions = ", "key = ID\nuri = twofold://ID@depot.example?")
     for text, cause in ((mistyped, "wwan1"), (with_uri, "wwan1"), (vehicle + "[mesh]\ndirect = maybe\n", "direct"),

@@ -26,7 +26,7 @@ def with_keeper(config):
     """The manual's changes, so that the keeper passes on private messages too."""
     if "keepers =" not in config:
         config = config.replace("[mesh]\n", "[mesh]\nkeepers = keeper\n")
-    return config.replace("read = any, {peer}\n", "read = any, {peer}, keepers\n")
+    return config.replace("read = {peer}\n", "read = {peer}, keepers\n")
 
 
 def released_file(site, name):

@@ -265,7 +265,7 @@ def test_values_that_are_probably_misunderstood_are_named(world):
             ("member", "[mesh]", "[mesh]\nkeepers = yes", '"yes" is taken as the name of a member', OK),
             ("member", "[mesh]", "[mesh]\nkeepers = None", '"None" is taken as the name of a member', OK),
             ("member", "eth*,en*,wl*", "no", '"no" is taken as the name of an interface', OK),
-            ("member", "any, {peer}", "any, {peer}, group:keepers", "write keepers, without group:", OK),
+            ("member", "read = {peer}", "read = {peer}, group:keepers", "write keepers, without group:", OK),
             ("robot", "call = api/*", "call = api/", "write api/*", OK),
             ("depot", "read = group:ops", "read = gateway", "for an enrolled peer, write group:NAME", BAD_CONFIG),
             ("mqtt-depot", "[mqtt]", "[mqtt]\nsession_expiry = never", "w and y also work, so write 100y", BAD_CONFIG),

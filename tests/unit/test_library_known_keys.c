@@ -137,13 +137,15 @@ START_TEST(caller_has_only_the_entries_of_its_groups)
     ck_assert(!tf_node_allows(nodes[HOST], guest()));
     ck_assert(tf_node_admits_groups(nodes[HOST], &depot, NULL) && !tf_node_admits_groups(nodes[HOST], guest(), NULL));
     add(TF_KNOWN_CALLER, "cars,ops");
-    ck_assert(tf_node_allows(nodes[HOST], guest()) && tf_node_limits_rights(nodes[HOST], guest(), false));
+    ck_assert(tf_node_allows(nodes[HOST], guest()) &&
+              tf_node_standing(nodes[HOST], guest(), false) == TF_STANDING_LIMITED);
     ck_assert(tf_hub_rights_of(tf_hub_get_rights(nodes[HOST]->hub), guest(), TF_STANDING_LIMITED, S("cars/car1/a")) ==
               0);
     set_grants(TF_ADMIT_LOOPBACK);
     tf_peer *host = dial_host(NULL);
     ck_assert(can_send(host, "open") && can_send(host, "news"));
-    ck_assert(tf_node_limits_rights(nodes[HOST], guest(), false) && tf_node_confines(nodes[HOST], guest()));
+    ck_assert(tf_node_standing(nodes[HOST], guest(), false) == TF_STANDING_LIMITED);
+    ck_assert(tf_node_confines(nodes[HOST], guest()));
     tf_node_remove_caller(nodes[HOST], &depot, NULL);
     ck_assert(node_stats().sessions_now == 1 && !tf_node_allows(nodes[HOST], guest()));
     finish();

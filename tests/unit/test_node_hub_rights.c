@@ -36,7 +36,9 @@ START_TEST(rights_first_rule_that_matches_counts)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         const tf_node_id *who[] = {&a, &b, &c};
         for (size_t k = 0; k < 3; k++) {
-            ck_assert_uint_eq(tf_hub_rights_of(rights, who[k], TF_STANDING_PLAIN, tf_slice_str(rows[i].channel)), rows[i].expected[k]);
+            const unsigned managed = (rows[i].expected[k] & WRITE) != 0 ? TF_RIGHT_MANAGE : 0u; /* no list can say it */
+            ck_assert_uint_eq(tf_hub_rights_of(rights, who[k], TF_STANDING_PLAIN, tf_slice_str(rows[i].channel)),
+                              rows[i].expected[k] | managed);
         }
     }
     tf_hub_rights_free(rights);

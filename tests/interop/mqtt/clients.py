@@ -173,6 +173,7 @@ class Relay(Server):
 
     def token(self, user="alice", *options):
         command = ["token", "-c", self.config, "--data", self.data, user, *options]
+        command += [] if "--channel" in options else ["--channel", "*"]
         return self.world.twofold(*command).succeeds().decode().strip()
 
     def stored(self, channel="mqtt", *options):

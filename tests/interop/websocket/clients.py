@@ -74,11 +74,12 @@ def type_lines(program, *lines):
 
 
 def jwt(key, alg="HS256", **claims):
-    """key: an HMAC secret, or a function that signs."""
+    """key: an HMAC secret, or a function that signs. By default, the token is for alice and all channels."""
     def encode(data):
         return base64.urlsafe_b64encode(data).rstrip(b"=")
 
-    signed = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": alg}, {"sub": "alice", **claims}))
+    claims = {"sub": "alice", "channels": ["*"], **claims}
+    signed = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": alg}, claims))
     return (signed + b"." + encode(key(signed) if callable(key) else hmac.digest(key, signed, "sha256"))).decode()
 
 
@@ -179,6 +180,7 @@ class Gateway:
 
     def token(self, user="alice", *options):
         command = ["token", "-c", self.config, "--data", self.data, user, *options]
+        command += [] if "--channel" in options else ["--channel", "*"]
         return self.world.twofold(*command).succeeds().decode().strip()
 
     def connect(self, query="", **options):
