@@ -142,7 +142,7 @@ def test_command_of_the_service_runs_the_members_file(site):
     site.world.write("member.conf", a.config.replace("[node]", "[node]\nname = a"))
     unit = manual.read("deploy/systemd/twofold.service")
     start = unit.partition("ExecStart=/usr/bin/")[2].partition("\n")[0]
-    script = (f'set -e; sudo() {{ "$@"; }}\n'
+    script = (f'set -e; sudo() {{ "$@"; }}; adduser() {{ :; }}\n'
               f'systemctl() {{ [ $1 = enable ] || STATE_DIRECTORY="$PWD/a" exec {start}; }}\n'
               + manual.block("sudo cp member.conf"))
     a.shell(script.replace("/etc/twofold/", "")).err.wait_for("session_started")

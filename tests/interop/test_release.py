@@ -233,7 +233,7 @@ def test_armhf_works_after_2038(world: lib.World) -> None:
     assert "time=2045-0" in relay.err.text()
     relay.kill()
     host.run("find . -exec touch -h -d 2045-06-01 {} +")
-    host.keep_running(manual.block("--accept local"))
+    host.keep_running(manual.block("--accept owner"))
     host.run("twofold pub local news --expires 1h later")
     assert host.run("twofold sub local news --from 2040-01-01 -n 2") == "hello\nlater\n"
     times = [json.loads(line)["timestamp"] for line in host.run("twofold cat local news --json").splitlines()]
