@@ -291,6 +291,26 @@ def start_released(site, *names):
 
 @lib.long
 @on_site()
+def test_upgraded_members_deliver_with_their_old_files_and_after_a_typo(site):
+    ann, bob, keeper = start_released(site, "ann", "bob", "keeper")
+    bob.serve_greeting(22)
+    lines = []
+    for typo in "", "max_byte = 1MiB\n":
+        for member in ann, bob, keeper:
+            member.binary = lib.TWOFOLD
+            member.config += typo
+            assert member.start().admin.status()["fallback"]["using"] == ("fallback.conf" if typo else None)
+        stop(bob)
+        lines.append(f"line {len(lines)}")
+        hand_over(ann, MESSAGES, lines[-1])
+        stop(ann)
+        check_has(bob.start(), MESSAGES, *lines)
+        ann.start()
+        until(lambda: ann.client("forward", "bob/ssh").out.wait_end() == b"hello\n")
+
+
+@lib.long
+@on_site()
 def test_keeper_holds_messages_between_members_of_the_last_release(site):
     ann, bob, keeper = start_released(site, "ann", "bob")
     stop(bob)
