@@ -142,7 +142,7 @@ static void put_node(FILE *out, const tf_config *config, const tf_relay_flags *f
 {
     (void)fprintf(out, FIRST_LINE "[node]\n", hash_path(flags->config_path));
     put(out, "name", config->name);
-    if (config->stops_on_rename) {
+    if (config->on_rename == TF_ON_RENAME_STOP) {
         (void)fputs(STOPS_ON_RENAME, out);
     }
     put(out, "key", config->key);
@@ -218,7 +218,8 @@ static tf_err parse(tf_lifeline *lifeline, const tf_relay_flags *flags)
         err = tf_config_parse_saved(&lifeline->config, "", lifeline->text, tf_relay_flag_ticket(flags), errors);
     }
     if (err == TF_OK) {
-        lifeline->config->stops_on_rename = strstr(lifeline->text, STOPS_ON_RENAME) != NULL;
+        const bool stops = strstr(lifeline->text, STOPS_ON_RENAME) != NULL;
+        lifeline->config->on_rename = stops ? TF_ON_RENAME_STOP : TF_ON_RENAME_PAUSE;
     } else {
         tf_lifeline_clear(lifeline);
     }
@@ -274,7 +275,7 @@ tf_err tf_lifeline_take_access(tf_lifeline *lifeline, const char *file, const tf
     tf_lifeline combined = {.text = tf_config_text_with_access(lifeline->text, file)};
     tf_err err = combined.text != NULL ? parse(&combined, flags) : TF_ERR_NOMEM;
     if (err == TF_OK) {
-        combined.config->stops_on_rename = lifeline->config->stops_on_rename;
+        combined.config->on_rename = lifeline->config->on_rename;
         err = tf_lifeline_make(&renewed, combined.config, flags, lifeline, NULL);
     }
     if (err == TF_OK) {

@@ -1,73 +1,150 @@
 #include "node/relay/renamed.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <xxhash.h>
 
 #include "node/runtime/node_api.h"
 #include "node/runtime/warnings.h"
 #include "node/sys/data_dir.h"
 
-#define REMEDY "if the data directory is a copy, delete it; otherwise set [node] name to "
-#define FILE_MAX 256u /* well above the longest name */
+#define REMEDY "if the data directory is a copy, delete it; otherwise set [node] name "
+#define HOST_NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
+#define NAME_SIZE 256u       /* well above the longest name */
+#define CONTAINER_ID_LEN 12u /* Docker and Podman use these hex digits as the default host name */
 
-typedef enum history { UNSAVED, UNCHANGED, RENAMED } history;
+/* Without [node] name, a written warn or stop compares the kernel's host name, and pause the static one. */
+typedef enum name_kind { CURRENT_NAME, STATIC_NAME, NAME_KINDS } name_kind;
 
-/* The file holds the name that the node had when this key got its enrolled name. */
-static void name_path(char out[TF_PATH_MAX], const char *data, const tf_node_id *self, const char *enrolled)
+typedef struct own_name {
+    name_kind kind;
+    char text[NAME_SIZE]; /* "": there is none */
+} own_name;
+
+/* -- the name ------------------------------------------------------------------------------------------------------ */
+
+/* A container's runtime writes /etc/hostname, and may choose another name for each new container. */
+static bool is_container_name(const char *name)
 {
-    const uint64_t hash = XXH3_64bits_withSeed(enrolled, strlen(enrolled), XXH3_64bits(self, sizeof(*self)));
-    (void)snprintf(out, TF_PATH_MAX, "%.4000s/" TF_OWN_NAME_FILES "%016" PRIx64, data, hash);
+    const bool is_id = strlen(name) == CONTAINER_ID_LEN && strspn(name, "0123456789abcdef") == CONTAINER_ID_LEN;
+    return is_id || getenv("container") != NULL || getenv("KUBERNETES_SERVICE_HOST") != NULL;
 }
 
-static history compare(const char *path, const char *enrolled, const char *own)
+/* The first word of /etc/hostname outside comments, unless it does not identify the machine. */
+static void read_static_host_name(char out[NAME_SIZE])
 {
-    uint8_t bytes[FILE_MAX];
-    if (enrolled[0] == '\0') {
-        return UNCHANGED;
+    char file[16 * NAME_SIZE];
+    file[tf_data_read("/etc/hostname", file, sizeof(file) - 1).len] = '\0';
+    const char *at = file + strspn(file, " \t\r\n");
+    while (at[0] == '#') {
+        at += strcspn(at, "\n");
+        at += strspn(at, " \t\r\n");
     }
-    const tf_slice saved = tf_data_read(path, bytes, sizeof(bytes));
-    if (saved.len == 0) {
-        return UNSAVED;
+    (void)snprintf(out, NAME_SIZE, "%.*s", (int)strspn(at, HOST_NAME_CHARACTERS), at);
+    if (tf_is_default_host_name(out) || is_container_name(out)) {
+        out[0] = '\0';
     }
-    return tf_slice_eq(saved, tf_slice_str(own)) || strcmp(own, enrolled) == 0 ? UNCHANGED : RENAMED;
+}
+
+static own_name name_of(const tf_config *config, name_kind kind)
+{
+    own_name name = {.kind = kind};
+    if (kind == STATIC_NAME && config->name[0] == '\0') {
+        read_static_host_name(name.text);
+    } else if (!tf_config_own_name(config, NULL, name.text)) {
+        name.text[0] = '\0';
+    }
+    return name;
+}
+
+/* -- its record ---------------------------------------------------------------------------------------------------- */
+
+/* The file holds the name that the node had when this key got its enrolled name. Release 0.8 knows only the first kind. */
+static tf_data_path record_path(const char *data, const tf_node_id *self, const char *enrolled, name_kind kind)
+{
+    char suffix[17];
+    const uint64_t hash = XXH3_64bits_withSeed(enrolled, strlen(enrolled), XXH3_64bits(self, sizeof(*self)) + kind);
+    (void)snprintf(suffix, sizeof(suffix), "%016" PRIx64, hash);
+    return tf_data_path_with(data, TF_OWN_NAME_FILES, suffix);
+}
+
+static void save_if_new(const tf_front_host *host, const char *enrolled, const own_name *name)
+{
+    char why[TF_WHY_MAX];
+    uint8_t saved[NAME_SIZE];
+    if (enrolled[0] == '\0' || name->text[0] == '\0') {
+        return;
+    }
+    const tf_data_path path = record_path(host->data, tf_node_get_id(host->node), enrolled, name->kind);
+    if (tf_data_read(path.text, saved, sizeof(saved)).len == 0 &&
+        tf_secret_file_replace(path.text, tf_slice_str(name->text), why) != TF_OK) {
+        TF_LOG(host->log, TF_LOG_WARN, "name_not_saved", NULL, tf_log_str("reason", why));
+    }
+}
+
+/* Fills *name. Returns the enrolled name whose record differs from it, or NULL. */
+static const char *find_rename(own_name *name, const tf_config *config, const char *data, const tf_node_id *self)
+{
+    uint8_t bytes[NAME_SIZE];
+    const char *found = NULL;
+    *name = name_of(config, config->on_rename == TF_ON_RENAME_PAUSE ? STATIC_NAME : CURRENT_NAME);
+    for (size_t i = 0; name->text[0] != '\0' && i < config->peer_count; i++) {
+        const char *enrolled = config->peers[i].enrolled_name;
+        if (enrolled[0] == '\0') {
+            continue;
+        }
+        if (strcmp(name->text, enrolled) == 0) { /* the remedy can name only one of several */
+            return NULL;
+        }
+        const tf_slice saved = tf_data_read(record_path(data, self, enrolled, name->kind).text, bytes, sizeof(bytes));
+        if (saved.len > 0 && !tf_slice_eq(saved, tf_slice_str(name->text))) {
+            found = enrolled;
+        }
+    }
+    return found;
+}
+
+/* -- the consequences ---------------------------------------------------------------------------------------------- */
+
+static void describe(char out[TF_WHY_MAX], const tf_config *config, const own_name *name, const char *enrolled)
+{
+    static const char *const effects[] = {[TF_ON_RENAME_PAUSE] = "so its pulls are paused; " REMEDY "=",
+                                          [TF_ON_RENAME_STOP] = "so it connects to nobody; " REMEDY "to",
+                                          [TF_ON_RENAME_WARN] = "but keeps its enrolled name; " REMEDY "to"};
+    (void)tf_why(out, "this node was renamed to %.64s, %s %s", name->text, effects[config->on_rename], enrolled);
 }
 
 void tf_renamed_detect(tf_config *config, const char *data, const tf_node_id *self)
 {
-    char path[TF_PATH_MAX];
-    char own[TF_PEER_NAME_MAX + 1];
-    const bool has_name = tf_config_own_name(config, NULL, own);
-    for (size_t i = 0; has_name && i < config->peer_count; i++) {
-        const char *enrolled = config->peers[i].enrolled_name;
-        name_path(path, data, self, enrolled);
-        if (compare(path, enrolled, own) == RENAMED) {
-            (void)tf_why(config->renamed, "this node was renamed to %s, %s; " REMEDY "%s", own,
-                         config->stops_on_rename ? "so it connects to nobody" : "but keeps its enrolled name",
-                         enrolled);
-        }
+    own_name name;
+    const char *enrolled = find_rename(&name, config, data, self);
+    config->renamed[0] = '\0';
+    if (enrolled != NULL) {
+        describe(config->renamed, config, &name, enrolled);
     }
 }
 
 void tf_renamed_review(const tf_front_host *host)
 {
-    char path[TF_PATH_MAX];
-    char why[TF_WHY_MAX];
-    char own[TF_PEER_NAME_MAX + 1];
+    char explanation[TF_EXPLANATION_MAX] = "";
+    own_name name;
     const tf_config *config = host->config;
-    const bool has_name = tf_config_own_name(config, NULL, own);
-    bool is_renamed = false;
-    for (size_t i = 0; has_name && i < config->peer_count; i++) {
-        const char *enrolled = config->peers[i].enrolled_name;
-        name_path(path, host->data, tf_node_get_id(host->node), enrolled);
-        const history found = compare(path, enrolled, own);
-        if (found == UNSAVED && tf_secret_file_replace(path, tf_slice_str(own), why) != TF_OK) {
-            TF_LOG(host->log, TF_LOG_WARN, "name_not_saved", NULL, tf_log_str("reason", why));
-        } else if (found == RENAMED) {
-            is_renamed = true;
-            TF_LOG(host->log, TF_LOG_WARN, "renamed", NULL, tf_log_str("name", own),
-                   tf_log_str("enrolled_as", enrolled),
-                   tf_log_str("reason", tf_config_is_isolated(config) ? config->renamed : REMEDY "the enrolled name"));
+    for (name_kind kind = 0; kind < NAME_KINDS; kind++) {
+        name = name_of(config, kind);
+        for (size_t i = 0; i < config->peer_count; i++) {
+            save_if_new(host, config->peers[i].enrolled_name, &name);
         }
     }
-    tf_node_set_warning(host->node, TF_WARNING_RENAMED, is_renamed);
+    const bool is_detected = config->renamed[0] != '\0';
+    const char *enrolled = is_detected ? find_rename(&name, config, host->data, tf_node_get_id(host->node)) : NULL;
+    if (enrolled != NULL) {
+        TF_LOG(host->log, TF_LOG_WARN, "renamed", NULL, tf_log_str("name", name.text),
+               tf_log_str("enrolled_as", enrolled), tf_log_str("reason", config->renamed));
+    }
+    if (enrolled != NULL && tf_config_pauses_pulls(config)) {
+        (void)snprintf(explanation, sizeof(explanation),
+                       "it was renamed, so its pulls are paused; unless it is a copy, set [node] name = %s", enrolled);
+    }
+    tf_node_set_warning(host->node, TF_WARNING_RENAMED, is_detected);
+    tf_node_explain_warning(host->node, TF_WARNING_RENAMED, explanation);
 }

@@ -24,7 +24,7 @@
 #define TF_FALLBACK_FILE "fallback.conf"        /* node/relay/fallback.c */
 #define TF_LIFELINE_FILE "lifeline.conf"        /* node/relay/lifeline.c */
 #define TF_FALLBACK_MARKER_FILE "admin.new"     /* node/relay/fallback.c */
-#define TF_OWN_NAME_FILES "name-"               /* node/relay/enroll.c */
+#define TF_OWN_NAME_FILES "name-"               /* node/relay/renamed.c */
 #define TF_STORE_NODE_IDS_FILE "store.node-ids" /* node/relay/key_history.c */
 #define TF_MQTT_LOGINS_FILE "mqtt-logins"       /* node/mqtt/access/namespaces.c */
 

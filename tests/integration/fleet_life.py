@@ -24,10 +24,10 @@ TINY = "[store]\nkind = memory\n[limits]\nstore_bytes = 1MiB\n"
 class Machine(fleet_status.Node):
     def __init__(self, world, data, options):
         super().__init__(world, data)
-        self.options, self.address = options, "127.0.0.1:0"
+        self.options, self.address, self.program, self.relay = options, "127.0.0.1:0", [lib.TWOFOLD], None
 
     def start(self):
-        self.relay = lib.Program([lib.TWOFOLD, "relay", "-c", self.data + ".conf", "--data", self.data, "--listen",
+        self.relay = lib.Program([*self.program, "relay", "-c", self.data + ".conf", "--data", self.data, "--listen",
                                   self.address, "--print-uri", *self.options], env=self.world.env)
         self.world.programs.append(self.relay)
         self.uri = self.relay.out.wait_match(r"(twofold://[^?\n]+)[?\n]")[1].decode()

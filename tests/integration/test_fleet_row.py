@@ -2,6 +2,7 @@
 # sanitizers only in: all
 # takes long
 import json
+import os
 import pathlib
 import signal
 
@@ -13,8 +14,8 @@ import releases
 from fleet_life import Fleet, Vehicle
 
 
-def park(fleet, car, name="car1"):
-    fleet.wait_row(name, state="up", store="ok")
+def park(fleet, car, name="car1", state="up"):
+    fleet.wait_row(name, state=state, store="ok")
     car.stop()
     return fleet.wait_row(name, state="offline")
 
@@ -132,11 +133,89 @@ def check_clone_that_runs_in_shifts_is_shown(fleet):
     clone = Vehicle(fleet.world, "clone", **{**car.settings, "name": "host2"})
     car.copy_to(clone.data)
     clone.start().relay.err.wait_for("event=renamed")
-    assert park(fleet, clone)["warnings"] == ["renamed"] and "warning renamed" in fleet.first.text()
+    assert park(fleet, clone, state="stalled")["warnings"] == ["renamed"] and "warning renamed" in fleet.first.text()
     fleet.last.relay.err.wait_match("event=peer_warning peer=car1.*warning=renamed")
     fleet.wait_metrics(**{"warning_peers{warning=renamed}": 1})
     car.start()
     fleet.wait_row("car1", state="up", store="ok", warnings=[])
+
+
+def check_renamed_copy_pulls_nothing_until_it_has_its_name(fleet):
+    car = fleet.vehicle("car1", fleet.last).configure(name="host1").start()
+    fleet.send("cmd/car1", "one")
+    fleet.wait_confirmed("cmd/car1")
+    park(fleet, car)
+    clone = Vehicle(fleet.world, "clone", **{**car.settings, "name": "host2"})
+    car.copy_to(clone.data)
+    fleet.send("cmd/car1", "two")
+    clone.start().relay.err.wait_match(r"event=renamed .*pulls are paused.* set \[node\] name = car1")
+    clone.pub("up/gps", 1).succeeds()
+    lib.until(lambda: clone.status()["bridges"][0]["push"]["sent"])
+    row = fleet.wait_row("car1", state="stalled", waiting=1, warnings=["renamed"])
+    assert "set [node] name = car1" in row["stall_reason"]
+    assert b"set [node] name = car1" in clone.command("status").out.wait_end()
+    assert clone.status()["bridges"][0]["pull"]["sent"] == 0
+    clone.stop()
+    car.start().expect("one", "two")
+
+    car.configure(name="host3").command("reload").ends(lib.OK)
+    fleet.send("cmd/car1", "three")
+    fleet.wait_row("car1", state="stalled", waiting=1)
+    car.configure(name="car1").command("reload").ends(lib.OK)
+    car.expect("one", "two", "three")
+    fleet.wait_row("car1", state="up", warnings=[], stall_reason="")
+
+
+def test_pause_ends_once_the_node_is_enrolled_under_its_new_name(world):
+    fleet = Fleet(world)
+    car = fleet.vehicle("car1").start()
+    fleet.wait_row("car1", state="up", store="ok")
+    car.configure(name="bus9").command("reload").ends(lib.OK)
+    fleet.wait_row("car1", warnings=["renamed"])
+    fleet.first.command("peer", "rm", "car1").ends(lib.OK)
+    fleet.first.ticket("bus9", "--key", world.twofold("pubkey", car.data + "/key").succeeds().decode().strip())
+    fleet.send("cmd/bus9", "go")
+    car.expect("go")
+    fleet.wait_row("bus9", state="up", warnings=[])
+
+
+def boot_on_host(car, static, transient, *variables, binary=lib.TWOFOLD, more=""):
+    """Restarts the vehicle without [node] name, and with these host names. Returns its warning, or None."""
+    if os.geteuid() != 0 or not os.path.exists("/etc/hostname"):
+        raise lib.Skip("it needs root, and /etc/hostname to mount over")
+    if car.relay:
+        car.stop()
+    config = pathlib.Path(car.configure().data + ".conf")
+    config.write_text(config.read_text("ascii").replace("name = car1\n", more), "ascii")
+    enter = 'mount --bind "$0" /etc/hostname && echo "$1" >/proc/sys/kernel/hostname && shift && exec "$@"'
+    car.program = ["unshare", "-mu", "sh", "-c", enter, car.world.write("hostname", static), transient,
+                   "env", "-u", "container", "-u", "KUBERNETES_SERVICE_HOST", *variables, binary]
+    status = car.start().wait(lambda status: status["enrollments"][0]["state"] == "enrolled")
+    return status["enrollments"][0].get("warning")
+
+
+def test_only_a_new_static_host_name_pauses_pulls(world):
+    car = Fleet(world).vehicle("car1")
+    assert boot_on_host(car, "host1\n", "host1") is None
+    for unchanged in (("# a comment\n\n host1\r\n", "dhcp-17"), ("", "dhcp-17"), ("localhost\n", "dhcp-17"),
+                      ("3f9c0a17be42\n", "3f9c0a17be42"), ("pod\n", "pod", "container=podman"),
+                      ("car-5d9f7-x2x8k\n", "car-5d9f7-x2x8k", "KUBERNETES_SERVICE_HOST=127.0.0.1"),
+                      ("car1\n", "car1")):
+        assert boot_on_host(car, *unchanged) is None, unchanged
+    assert "renamed to host2, so its pulls are paused" in boot_on_host(car, "host2\n", "host1")
+    assert "keeps its enrolled name" in boot_on_host(car, "host1\n", "dhcp-17", more="on_rename = warn\n")
+    assert car.status()["bridges"][0]["stalled"] == 0
+
+
+@lib.long
+def test_first_start_after_the_last_release_records_the_name_anew(world):
+    fleet = Fleet(world)
+    car = fleet.vehicle("car1")
+    assert boot_on_host(car, "host1\n", "host1", binary=releases.binary(world)) is None
+    assert boot_on_host(car, "host2\n", "host2") is None
+    fleet.send("cmd/car1", "go")
+    car.expect("go")
+    assert "paused" in boot_on_host(car, "host3\n", "host3")
 
 
 def test_warnings_come_and_go_without_a_bridge(world):
@@ -202,4 +281,5 @@ def test_vehicle_is_absent_after_two_weeks_and_an_operator_is_not(world):
 
 
 fleet_life.on_both_stores(globals())
+releases.allow_build_time(globals())
 lib.main(globals())

@@ -218,6 +218,27 @@ def test_clone_connects_to_nobody_and_gives_the_remedy(site):
     assert sent() == 0
 
 
+@on_site()
+def test_copy_of_a_member_pulls_nothing_but_serves_logins(site):
+    a, b = site.add("a", "b")
+    a.publish("to/b", "one")
+    assert b.read("inbox/a", 1) == ["one"]
+    b.kill()
+    clone = Member(site, "d")
+    shutil.copytree(b.data, clone.data, ignore=shutil.ignore_patterns("*.sock"))
+    clone.config += '[bridge "cloud"]\nbroker = mqtt://127.0.0.1:1883\npull = cmd/#\n[mqtt]\naddress = 127.0.0.1:0\n'
+    a.publish("to/b", "two")
+    clone.serve_greeting(22)
+    clone.start().publish("all/chat", "from the copy")
+    until(lambda: a.client("forward", "b/ssh").out.wait_end() == b"hello\n")
+    assert a.read("from/b/chat", 1) == ["from the copy"]
+    bridges = clone.admin.status()["bridges"]
+    assert [("renamed" in row["reason"], row["channel_count"]) for row in bridges] == [(True, 0)] * 2, bridges
+    assert "set [node] name = b" in clone.group()["reason"]
+    clone.kill()
+    assert b.start().read("inbox/a", 2) == ["one", "two"]
+
+
 @on_site(example="robot")
 def test_renamed_robot_returns_after_a_reload(site):
     a, b = site.add("a", "b")
@@ -226,7 +247,7 @@ def test_renamed_robot_returns_after_a_reload(site):
                           "--data", b.data, "--print-uri")
     b.program.out.wait_lines(1)
     renamed = site.member_file + "[node]\nname = rover\n"
-    for remedy in renamed.replace("name = rover", "name = b"), renamed.replace("on_rename = stop", ""):
+    for remedy in renamed.replace("name = rover", "name = b"), renamed.replace("on_rename = stop", "on_rename = warn"):
         b.reload(renamed)
         assert "connects to nobody" in b.group()["reason"]
         a.wait_sees(b="away")
