@@ -7,6 +7,7 @@
 #define RELAY_OPTIONS "config data json"
 
 #define NAMES_THE_RELAY "If the relay was started with --data DIR, give this command the same option.\n"
+#define MANAGES "With a URI, this needs the manage right. On the relay's machine, --data works without it.\n"
 #define NEEDS_STOPPED_RELAY "Stop the relay first. " NAMES_THE_RELAY
 
 /* Unless its text says otherwise, an example works beside the relay of the first message. */
@@ -60,31 +61,31 @@ const tf_help_page tf_help_pages[] = {
     {
         .command = "channel",
         .subcommand = "close",
-        .synopsis = "URI CHANNEL",
+        .synopsis = "URI CHANNEL | --data DIR CHANNEL",
         .summary = "refuse all further messages to a channel; this is permanent",
         .text = "A closed channel cannot be reopened. Its messages can still be read. To use the name again, delete\n"
-                "the channel with its messages.\n",
-        .options = CLIENT_OPTIONS,
+                "the channel with its messages.\n" MANAGES,
+        .options = "data " CLIENT_OPTIONS,
         .example = "twofold pub local survey-1 'last answer'\n"
                    "twofold channel close local survey-1\n",
     },
     {
         .command = "channel",
         .subcommand = "delete",
-        .synopsis = "URI CHANNEL [--refill]",
+        .synopsis = "URI CHANNEL [--refill] | --data DIR CHANNEL [--refill]",
         .summary = "delete a channel with its messages, deduplication keys and cursors",
-        .text = "This cannot be undone. Its subscriptions end, and the name can be used again.\n",
-        .options = "refill " CLIENT_OPTIONS,
+        .text = "This cannot be undone. Its subscriptions end, and the name can be used again.\n" MANAGES,
+        .options = "refill data " CLIENT_OPTIONS,
         .example = "twofold pub local scratch test\n"
                    "twofold channel delete local scratch\n",
     },
     {
         .command = "channel",
         .subcommand = "trim",
-        .synopsis = "URI CHANNEL --before SEQ",
+        .synopsis = "URI CHANNEL --before SEQ | --data DIR CHANNEL --before SEQ",
         .summary = "delete a channel's messages before a sequence number",
-        .text = "This cannot be undone. The other messages keep their numbers.\n",
-        .options = "before " CLIENT_OPTIONS,
+        .text = "This cannot be undone. The other messages keep their numbers.\n" MANAGES,
+        .options = "before data " CLIENT_OPTIONS,
         .example = "seq 5 | twofold pub local numbers\n"
                    "twofold channel trim local numbers --before 4\n",
     },
@@ -99,10 +100,10 @@ const tf_help_page tf_help_pages[] = {
     {
         .command = "channel",
         .subcommand = "forget-keys",
-        .synopsis = "URI CHANNEL [--older-than DURATION]",
+        .synopsis = "URI CHANNEL [--older-than DURATION] | --data DIR CHANNEL [--older-than DURATION]",
         .summary = "delete the message ids by which a channel recognizes repeated messages",
-        .text = "If one of their messages is sent again, it is stored again.\n",
-        .options = "older-than " CLIENT_OPTIONS,
+        .text = "If one of their messages is sent again, it is stored again.\n" MANAGES,
+        .options = "older-than data " CLIENT_OPTIONS,
         .example = "twofold channel forget-keys local news --older-than 30d\n",
     },
     {

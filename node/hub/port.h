@@ -167,6 +167,9 @@ TF_MUST_CHECK tf_err tf_hub_subscribe(const tf_port_call *call, const tf_args_su
 TF_MUST_CHECK tf_err tf_hub_confirm(const tf_port_call *call, tf_subscription *subscription,
                                     const tf_args_confirm *args);
 TF_MUST_CHECK tf_err tf_hub_read(const tf_port_call *call, const tf_args_read *range);
+/* Calls a method that takes no references, with arguments encoded as in calls.h. It is one of call->channel, or of the
+ * root if that is NULL. Only for the methods that manage a channel, which need no connection. */
+TF_MUST_CHECK tf_err tf_hub_manage(const tf_port_call *call, tf_slice method, tf_slice args);
 /* Raises the total cost that the subscription may receive. */
 void tf_hub_credit(tf_subscription *subscription, uint64_t limit);
 void tf_hub_unsubscribe(tf_subscription *subscription);

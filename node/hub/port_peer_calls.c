@@ -159,6 +159,12 @@ static tf_err tf_hub_serve_channel(const tf_port_call *call, const tf_router_eve
     return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
 }
 
+tf_err tf_hub_manage(const tf_port_call *call, tf_slice method, tf_slice args)
+{
+    const tf_router_event event = {.method = method, .args = args, .result = call->promise};
+    return call->channel != NULL ? tf_hub_serve_channel(call, &event) : tf_hub_serve_root(call, &event);
+}
+
 static tf_err root_called(const tf_call *inbound, tf_object *root)
 {
     (void)root;

@@ -15,7 +15,7 @@
 
 #define DIRECTORY_MAX 188u /* so that the longest command fits into a value of the log */
 #define SESSION_ID_LEN 16u
-#define DIGITS_MAX 18u /* so that a number fits into int64_t */
+#define DIGITS_MAX 19u /* as INT64_MAX has */
 #define NEEDS_NAME "the key has several subscriptions to this pattern; add the name that `twofold status` shows"
 #define SIMILAR_PATTERNS                                                                                               \
     "several long patterns of this reader begin alike; without --keep-used, all of them are released"
@@ -43,7 +43,8 @@ void tf_release_command(const tf_front_host *host, const tf_unread_reader *reade
     const bool is_set_aside = strncmp(reader->channel, TF_MQTT_REFUSED_STEM, strlen(TF_MQTT_REFUSED_STEM)) == 0;
     if (reader->kind == TF_CLAIM_PUSH && is_set_aside) {
         (void)snprintf(out, TF_LOG_VALUE_MAX,
-                       "twofold channel delete URI %s  # only if the broker will never take them", reader->channel);
+                       "twofold channel delete --data '%s' %s  # only if the broker will never take them", data,
+                       reader->channel);
     } else if (reader->kind == TF_CLAIM_PUSH) {
         (void)snprintf(out, TF_LOG_VALUE_MAX, "twofold reload --data '%s'  # first remove the push from the bridge %s",
                        data, reader->name);
@@ -89,7 +90,7 @@ bool tf_request_number(const tf_http_request *request, const char *name, uint64_
     }
     memcpy(digits, text.data, text.len);
     *out = strtoull(digits, NULL, 10);
-    return strspn(digits, "0123456789") == text.len;
+    return strspn(digits, "0123456789") == text.len && *out <= INT64_MAX;
 }
 
 /* Says why the oldest message of a released reader still cannot be deleted for space. NULL: it can. */

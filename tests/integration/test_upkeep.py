@@ -1,6 +1,8 @@
 """Freeing channels and cursors, refusals that name their cause, and a disk that does not answer."""
 import json
 
+import admin
+import depots
 import lib
 import machine
 from machine import channel, info, is_duplicate, stop, until
@@ -41,6 +43,58 @@ def test_o9_closed_channel_is_not_created_until_it_is_deleted(world):
     for verb in ("delete", "create"):
         channel(world, relay, verb, "c").succeeds()
     assert not is_duplicate(world, relay, "a")
+
+
+def manage(world, depot, verb, *arguments):
+    return world.twofold("channel", verb, "--data", depot.data, *arguments)
+
+
+@depots.on_both_stores
+def operator_manages_channels_without_a_right(world, store):
+    key = f'[peer "pub"]\nkey = {world.id("pub")}\n[peer "nobody"]\nkey = {world.id("nobody")}\n'
+    depot = depots.Node(world, "depot", store + key + '[channel "c"]\nread = pub\nwrite = pub\nmanage = nobody\n')
+    relay = depot.relay
+    assert not any(is_duplicate(world, relay, name) for name in "abc")
+    assert "forbidden" in channel(world, relay, "trim", "c", "--before", "3").ends(lib.REFUSED)[1]
+    assert manage(world, depot, "trim", "c", "--before", "2").succeeds() == b"c now starts at seq 2\n"
+    trimmed = manage(world, depot, "trim", "c", "--before", str(2**63 - 1), "--json").succeeds()
+    assert json.loads(trimmed) == {"v": 1, "channel": "c", "first": 4} and info(world, relay)["first"] == 4
+
+    manage(world, depot, "forget-keys", "c", "--older-than", "1d").succeeds()
+    assert is_duplicate(world, relay, "a")
+    assert json.loads(manage(world, depot, "forget-keys", "c", "--json").succeeds())["forgotten"]
+    assert not is_duplicate(world, relay, "a")
+
+    assert json.loads(manage(world, depot, "close", "c", "--json").succeeds())["closed"]
+    depot.start()
+    assert info(world, depot.relay)["closed"]
+    assert json.loads(manage(world, depot, "delete", "c", "--json").succeeds())["deleted"]
+    for command in ["delete"], ["delete", "--refill"], ["close"], ["forget-keys"], ["trim", "--before", "2"]:
+        assert "channel_not_found" in manage(world, depot, *command, "c").ends(lib.REFUSED)[1]
+    assert not is_duplicate(world, depot.relay, "a") and info(world, depot.relay)["head"] == 1
+
+
+@depots.on_both_stores
+def operator_has_a_deleted_channel_refilled(world, store):
+    depot = depots.Depot(world, store=store)
+    depots.enroll(world, depot.invite("--group", "ops"), "alice").succeeds()
+    car = depots.Car(world, "car1", depot.invite("--group", "cars")).connected()
+    world.pub(car.relay.uri, "up", "kept").succeeds()
+    for commands in [], [["delete", "--refill"]], [["delete"], ["delete", "--refill"]]:
+        for command in commands:
+            manage(world, depot, *command, "cars/car1/up").succeeds()
+        until(lambda: world.twofold("cat", "alice", "cars/car1/up").out.wait_end() == b"kept\n")
+
+
+def test_wrong_uses_of_data_are_refused(world):
+    depot = depots.Node(world, "depot", depots.DISK)
+    for command in (["trim", "c"], ["close"], ["close", "local", "c"], ["close", "c*"], ["close", "c", "--refill"],
+                    ["delete", "c", "--before", "2"], ["delete", "c&action=close"], ["info", "c"]):
+        manage(world, depot, *command).ends(lib.USAGE)
+    for query in "", "action=close", "action=open&channel=c", "action=trim&channel=c", "action=trim&channel=c&before=x":
+        assert admin.request(depot.admin.socket, "/api/v1/channel/manage?" + query, "POST")[0] == 400, query
+    depot.relay.kill()
+    manage(world, depot, "close", "c").ends(lib.UNREACHABLE)
 
 
 def test_o9_cursor_of_another_key_is_removed(world):

@@ -88,7 +88,8 @@ def test_refused_message_moves_aside_and_is_sent_again_under_a_corrected_rule(wo
     lib.until(lambda: relay.bridge()["broker"]["last_refusal"])
     status = relay.admin.command("status").succeeds().decode()
     assert f'1 refused messages wait in the channel {REFUSED}\n    last refusal: seq 1, topic "debug/x"' in status
-    assert status.count(f"{REFUSED} waits for") == 1 and f"twofold channel delete URI {REFUSED}" in status
+    assert status.count(f"{REFUSED} waits for") == 1
+    assert f"twofold channel delete --data '{relay.admin.data}' {REFUSED}" in status
     assert relay.stored(REFUSED) == ["refused"]
 
     relay.put("ok/a", "forged", channel=REFUSED)
