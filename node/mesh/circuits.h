@@ -18,6 +18,7 @@
 #define TF_LOOKUP_TRANSIT_BURST 512u
 
 #define TF_CIRCUIT_WITHDRAWN "withdrawn" /* the code of an abort: a relay no longer authorizes the other end */
+#define TF_CIRCUIT_LEFT_OUT "left_out"   /* another: the member's list of its group is full, and lacks the caller */
 
 typedef struct tf_circuits tf_circuits;
 

@@ -8,11 +8,14 @@
 
 #define REVIEW_EVERY (500 * TF_MS)
 #define UNUSED_FOR (2 * TF_HANDSHAKE_LIMIT) /* a caller may take this long from its circuit to its session */
+#define NO_LONGER_LISTED "it is no longer on the list of the group"
 
 struct tf_callers {
     tf_node *node;
     tf_list all;
     tf_timer review; /* runs while there are callers */
+    tf_listing_test *test;
+    void *test_ctx;
 };
 
 typedef struct caller {
@@ -111,6 +114,21 @@ static tf_err register_caller(caller *c, const tf_node_id *relay, const tf_calle
     return TF_OK;
 }
 
+static tf_listing listing_of(const tf_callers *callers, const tf_peer *relay, tf_slice group, const tf_node_id *id)
+{
+    return callers->test != NULL ? callers->test(callers->test_ctx, relay, group, id) : TF_LISTED;
+}
+
+static bool is_still_listed(const caller *c, const tf_peer *relay)
+{
+    tf_slice list = tf_slice_str(c->record.groups);
+    bool is_listed = true;
+    for (tf_slice group; is_listed && tf_groups_next(&list, &group);) {
+        is_listed = listing_of(c->callers, relay, group, &c->record.id) == TF_LISTED;
+    }
+    return is_listed;
+}
+
 static void review_caller(caller *c, tf_time now)
 {
     const tf_node *node = c->callers->node;
@@ -123,6 +141,8 @@ static void review_caller(caller *c, tf_time now)
         remove_caller(c, NULL);
     } else if (!is_joined) {
         remove_caller(c, "this node has left the relay");
+    } else if (!is_still_listed(c, relay)) {
+        remove_caller(c, NO_LONGER_LISTED);
     } else if (now >= tf_time_add(c->confirmed_at, node->limits.session_timeout)) {
         remove_caller(c, "no relay has confirmed it within session_timeout");
     } else if (register_caller(c, &relay->uri.node, &c->record) == TF_OK) {
@@ -144,8 +164,9 @@ static void on_review(void *ctx)
 
 /* -- new callers --------------------------------------------------------------------------------------------------- */
 
-/* The loss of another group is no reason to end a session. */
-static tf_caller_record with_listed_groups(const tf_node *node, const tf_node_id *relay, const tf_caller_record *record)
+/* Keeps the groups that give the caller a right here. The loss of another group is no reason to end a session. */
+static tf_caller_record with_useful_groups(const tf_callers *callers, const tf_peer *relay,
+                                           const tf_caller_record *record, tf_listing *listing)
 {
     tf_caller_record kept = *record;
     tf_slice list = tf_slice_str(record->groups);
@@ -154,19 +175,29 @@ static tf_caller_record with_listed_groups(const tf_node *node, const tf_node_id
     for (tf_slice group; tf_groups_next(&list, &group);) {
         char name[TF_PEER_NAME_MAX + 1];
         (void)snprintf(name, sizeof(name), "%.*s", (int)group.len, (const char *)group.data);
-        if (tf_node_admits_groups(node, relay, name)) {
+        if (!tf_node_admits_groups(callers->node, &relay->uri.node, name)) {
+            continue;
+        }
+        const tf_listing found = listing_of(callers, relay, group, &record->id);
+        if (found == TF_LISTED) {
             len += (size_t)snprintf(kept.groups + len, sizeof(kept.groups) - len, "%s%s", len > 0 ? "," : "", name);
+        } else {
+            *listing = found;
         }
     }
     return kept;
 }
 
-tf_err tf_callers_add(tf_callers *callers, const tf_node_id *relay, const tf_caller_record *record)
+tf_err tf_callers_add(tf_callers *callers, const tf_node_id *relay, const tf_caller_record *record, tf_listing *listing)
 {
     tf_node *node = callers->node;
     const tf_peer *via = tf_peer_at(node, relay);
-    const tf_caller_record kept = with_listed_groups(node, relay, record);
-    if (via == NULL || kept.groups[0] == '\0') {
+    *listing = TF_LISTED;
+    if (via == NULL) {
+        return TF_OK;
+    }
+    const tf_caller_record kept = with_useful_groups(callers, via, record, listing);
+    if (kept.groups[0] == '\0') {
         return TF_OK;
     }
     caller *known = find_caller(callers, &kept.id, via);
@@ -199,6 +230,13 @@ tf_err tf_callers_add(tf_callers *callers, const tf_node_id *relay, const tf_cal
     return TF_OK;
 }
 
+void tf_node_set_listing_test(tf_node *node, tf_listing_test *test, void *ctx)
+{
+    tf_callers *callers = tf_mesh_callers(node);
+    callers->test = test;
+    callers->test_ctx = ctx;
+}
+
 bool tf_node_has_caller(const tf_node *node, const tf_node_id *id, const tf_peer *via)
 {
     return via != NULL && find_caller(tf_mesh_callers(node), id, via) != NULL;
@@ -210,7 +248,7 @@ void tf_node_forget_caller(tf_node *node, const tf_node_id *id)
     for (caller *c = next_caller(tf_mesh_callers(node), NULL); c != NULL; c = next) {
         next = next_caller(c->callers, c);
         if (tf_node_id_eq(&c->record.id, id)) {
-            remove_caller(c, "it is no longer on the list of the group");
+            remove_caller(c, NO_LONGER_LISTED);
         }
     }
 }
@@ -234,7 +272,7 @@ tf_callers *tf_callers_new(tf_node *node)
 {
     tf_callers *callers = tf_alloc(node->mem, sizeof(*callers));
     if (callers != NULL) {
-        callers->node = node;
+        *callers = (tf_callers){.node = node};
         tf_list_init(&callers->all);
         tf_timer_init(&callers->review, node, on_review, callers);
     }

@@ -10,9 +10,23 @@ typedef struct tf_callers tf_callers;
 
 tf_callers *tf_callers_new(tf_node *node); /* NULL: no memory */
 void tf_callers_free(tf_callers *callers); /* NULL is fine */
+
+typedef enum tf_listing {
+    TF_LISTED,     /* or the group is not this node's own */
+    TF_NOT_LISTED, /* the list has room for the key, or this node has no list */
+    TF_LEFT_OUT    /* the list is full */
+} tf_listing;
+
+/* Tells whether a caller, which this relay has named with this group, may have that group's rights. */
+typedef tf_listing tf_listing_test(void *ctx, const tf_peer *relay, tf_slice group, const tf_node_id *id);
+
+/* With NULL, the relays' word suffices for every group. */
+void tf_node_set_listing_test(tf_node *node, tf_listing_test *test, void *ctx);
+
 /* Takes the record that came with a circuit. It is ignored if no access list has one of its groups. It can close
- * sessions. TF_ERR_NOMEM, TF_ERR_LIMIT_ITEMS. */
-TF_MUST_CHECK tf_err tf_callers_add(tf_callers *callers, const tf_node_id *relay, const tf_caller_record *record);
+ * sessions. *listing tells whether this node's own group was dropped from it. TF_ERR_NOMEM, TF_ERR_LIMIT_ITEMS. */
+TF_MUST_CHECK tf_err tf_callers_add(tf_callers *callers, const tf_node_id *relay, const tf_caller_record *record,
+                                    tf_listing *listing);
 
 /* True if this peer has named the key. via may be NULL. */
 bool tf_node_has_caller(const tf_node *node, const tf_node_id *id, const tf_peer *via);
