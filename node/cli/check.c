@@ -119,7 +119,7 @@ static int check(checker *c, bool json)
         check_data(c);
         check_identity(c);
         check_groups(c);
-        tf_config_mqtt_warn_if_open(c->config, &(tf_config_flags){0}, c->found.path, &c->found.errors);
+        tf_config_mqtt_warn_if_open(c->config, c->found.path, &c->found.errors);
         tf_config_warn_of_risks(c->config, c->found.path, &c->found.errors);
         tf_fronts_check(c->config, &c->found);
         tf_config_free(c->config);

@@ -150,9 +150,22 @@ bool tf_config_text_is_empty(const char *text)
     return true;
 }
 
+static bool are_loopback(const tf_config_list *addresses)
+{
+    for (size_t i = 0; i < addresses->count; i++) {
+        char why[TF_WHY_MAX];
+        tf_address address;
+        if (tf_config_address_parse(&address, tf_slice_str(addresses->items[i]), why) != TF_OK ||
+            !tf_address_is_loopback(&address)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static bool moves_exposed(const tf_config_list *running, const tf_config_list *next)
 {
-    return !tf_config_are_loopback(running) && !tf_config_list_eq(running, next);
+    return !are_loopback(running) && !tf_config_list_eq(running, next);
 }
 
 bool tf_config_moves_exposed_listener(const tf_config *running, const tf_config *next)

@@ -95,7 +95,6 @@ typedef struct tf_config_broker {
 
 struct tf_config;
 struct tf_config_errors;
-struct tf_config_flags;
 
 /* [mqtt] has the index 0, and the named listeners follow. NULL after the last. */
 const tf_config_mqtt_listener *tf_config_mqtt_listener_at(const struct tf_config *config, size_t index);
@@ -107,13 +106,11 @@ typedef struct tf_config_mqtt_label {
 /* For messages: [mqtt] KEY, or [mqtt "NAME"] KEY. Both arguments may be "". */
 tf_config_mqtt_label tf_config_mqtt_label_of(const char *name, const char *key);
 
-/* The key `anonymous` decides. Without it, accept = any admits anonymous clients, except at a named listener that has a
+/* The key `anonymous` decides. Without it, accept = any admits anonymous clients, except at a listener that has a
  * password file, an ACL file or tls_ca. */
 bool tf_config_mqtt_admits_anonymous(const struct tf_config *config, const tf_config_mqtt_listener *listener);
-/* Adds a warning if clients need no credentials where other settings suggest that they do. Call it after
- * tf_config_override. */
-void tf_config_mqtt_warn_if_open(const struct tf_config *config, const struct tf_config_flags *flags, const char *path,
-                                 struct tf_config_errors *errors);
+/* Adds a warning if accept = any lets peers bypass the logins of a listener. Call it after tf_config_override. */
+void tf_config_mqtt_warn_if_open(const struct tf_config *config, const char *path, struct tf_config_errors *errors);
 
 /* The channel, possibly with {peer}, to which the listener or a broker's pull publishes the topics of section `at`, or
  * with topic_count all other topics. NULL: there is none. */

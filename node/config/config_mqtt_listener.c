@@ -168,57 +168,19 @@ bool tf_config_mqtt_admits_anonymous(const tf_config *config, const tf_config_mq
     if (listener->has_anonymous) {
         return listener->anonymous;
     }
-    return config->accept == TF_ACCEPT_ANY && (listener->name[0] == '\0' || !has_logins(listener));
+    return config->accept == TF_ACCEPT_ANY && !has_logins(listener);
 }
 
-bool tf_config_are_loopback(const tf_config_list *addresses)
+void tf_config_mqtt_warn_if_open(const tf_config *config, const char *path, tf_config_errors *errors)
 {
-    for (size_t i = 0; i < addresses->count; i++) {
-        char why[TF_WHY_MAX];
-        tf_address address;
-        if (tf_config_address_parse(&address, tf_slice_str(addresses->items[i]), why) != TF_OK ||
-            !tf_address_is_loopback(&address)) {
-            return false;
+    const tf_config_mqtt_listener *listener = NULL;
+    for (size_t i = 0; (listener = tf_config_mqtt_listener_at(config, i)) != NULL; i++) {
+        if (config->accept == TF_ACCEPT_ANY && has_logins(listener) && !listener->has_anonymous) {
+            tf_config_warn(&(config_parser){.path = path, .errors = errors}, 0,
+                           "%s: accept = any admits anonymous peers, which reach the channels of MQTT without this "
+                           "listener's logins; remove it (or --accept any), or restrict those channels",
+                           tf_config_mqtt_label_of(listener->name, "").text);
+            return;
         }
-    }
-    return true;
-}
-
-/* NULL, or how clients get in without credentials although the configuration suggests otherwise. */
-static const char *unexpected_access(const tf_config *config, const tf_config_flags *flags)
-{
-    const tf_config_mqtt_listener *mqtt = &config->mqtt.unnamed;
-    const tf_config_list *addresses = &TF_CONFIG_CHOOSE(config, flags, mqtt.unnamed.addresses)->mqtt.unnamed.addresses;
-    bool is_implied = !mqtt->has_anonymous && config->accept == TF_ACCEPT_ANY;
-    if (mqtt->tls_ca[0] != '\0') { /* MQTT clients need a certificate in any case */
-        return is_implied ? "accept = any admits anonymous peers, which reach the channels of MQTT without a "
-                            "certificate; remove it (or --accept any), or restrict those channels"
-                          : NULL;
-    }
-    if (is_implied && (mqtt->password_file[0] != '\0' || mqtt->acl_file[0] != '\0')) {
-        return "accept = any also admits anonymous MQTT clients; remove it (or --accept any), or set [mqtt] anonymous "
-               "to no or yes";
-    }
-    if (mqtt->anonymous && addresses->count > 0 && tf_config_are_loopback(addresses) &&
-        !tf_config_are_loopback(&TF_CONFIG_CHOOSE(config, flags, gateway.addresses)->gateway.addresses)) {
-        return "anonymous = yes also admits clients at /mqtt of the [websocket] address, which is not on loopback";
-    }
-    for (size_t i = 0; config->accept == TF_ACCEPT_ANY && i < config->mqtt.named_count; i++) {
-        if (has_logins(&config->mqtt.named[i]) && !config->mqtt.named[i].has_anonymous) {
-            return "accept = any admits anonymous peers, which reach the channels of MQTT without the logins of a "
-                   "named "
-                   "listener; remove it (or --accept any), or restrict those channels";
-        }
-    }
-    return NULL;
-}
-
-void tf_config_mqtt_warn_if_open(const tf_config *config, const tf_config_flags *flags, const char *path,
-                                 tf_config_errors *errors)
-{
-    const char *text = unexpected_access(config, flags);
-    if (text != NULL && errors->warning_count++ < TF_CONFIG_ERRORS_MAX) {
-        (void)snprintf(errors->warnings[errors->warning_count - 1], TF_CONFIG_TEXT_MAX, "%.200s: warning: [mqtt]: %s",
-                       path, text);
     }
 }

@@ -90,6 +90,28 @@ tf_err tf_listeners_open(tf_listeners *listeners, const tf_config_list *addresse
     return err;
 }
 
+bool tf_listeners_are_loopback(const tf_listeners *listeners)
+{
+    bool all = listeners->count > 0;
+    for (size_t i = 0; all && i < listeners->count; i++) {
+        all = tf_address_is_loopback(tf_listener_local(listeners->list[i]));
+    }
+    return all;
+}
+
+bool tf_listeners_took_on_loopback(const tf_listeners *listeners, int fd)
+{
+    tf_address local;
+    if (tf_os->getsockname(fd, &local) != 0 || !tf_address_is_loopback(&local)) {
+        return false;
+    }
+    bool found = false;
+    for (size_t i = 0; !found && i < listeners->count; i++) {
+        found = tf_address_eq(&local, tf_listener_local(listeners->list[i]));
+    }
+    return found;
+}
+
 /* *key names the setting that is at fault. */
 static SSL_CTX *load_tls(const tf_tls_files *files, const char **key, char why[TF_WHY_MAX])
 {

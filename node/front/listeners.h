@@ -54,6 +54,10 @@ void tf_listeners_reload(tf_listeners *listeners, bool is_accepted);
 /* At [limits] handshakes, new clients stay in the backlog, and the oldest handshake loses its place after a grace time.
  * `oldest` is when that one began. */
 void tf_listeners_set_handshakes(tf_listeners *listeners, size_t count, tf_time oldest);
+/* True if there are listeners, and all are bound to loopback addresses. */
+bool tf_listeners_are_loopback(const tf_listeners *listeners);
+/* True if a listener that is bound to a loopback address has accepted this socket. */
+bool tf_listeners_took_on_loopback(const tf_listeners *listeners, int fd);
 /* NULL, or a static text that says why clients cannot connect. */
 const char *tf_listeners_problem(const tf_listeners *listeners);
 

@@ -95,8 +95,11 @@ bool tf_gw_handover(tf_gw_conn *conn, const tf_front *front, uint8_t *early, siz
     h->framing.ready = evbuffer_get_length(conn->socket.out); /* the HTTP response */
     conn->socket.framing = &h->framing;
     conn->is_handed_over = true;
+    const bool is_on_loopback =
+        tf_listeners_took_on_loopback(&conn->gateway->listeners, event_get_fd(conn->socket.readable));
     front->kind->adopt(front->state, &(tf_front_client){.socket = &conn->socket,
                                                         .address = &conn->address,
+                                                        .is_on_loopback = is_on_loopback,
                                                         .input = tf_slice_of(early, unwrap(&conn->socket, early, len)),
                                                         .bar = bar});
     return true;

@@ -239,11 +239,17 @@ void tf_mqtt_conn_accept(void *endpoint, int fd, const tf_address *address)
     (void)start(conn, tf_socket_open(&conn->socket, base, fd, at->sockets.tls, on_ready, conn));
 }
 
-/* The WebSocket listener asks for no certificates, and must not be a way around them. */
+/* The WebSocket listener must not be a way around the certificates of [mqtt], or around its loopback address. An
+ * anonymous client that accept = any implies could use that listener's other paths anyway. */
 static const char *websocket_bar(const tf_mqtt_conn *conn)
 {
-    if (conn->server->host->config->mqtt.unnamed.tls_ca[0] != '\0') {
+    const tf_config_mqtt_listener *mqtt = &conn->server->host->config->mqtt.unnamed;
+    const tf_mqtt_endpoint *own = tf_mqtt_endpoints_find(&conn->server->endpoints, "");
+    if (mqtt->tls_ca[0] != '\0') {
         return "with [mqtt] tls_ca, a WebSocket client needs a password or a token";
+    }
+    if (mqtt->has_anonymous && !conn->is_on_loopback && tf_listeners_are_loopback(&own->sockets)) {
+        return "[mqtt] listens only on loopback, so a client at this WebSocket address needs a password or a token";
     }
     return conn->gateway_bar(&conn->socket);
 }
@@ -256,6 +262,7 @@ void tf_mqtt_conn_adopt(void *server, const tf_front_client *client)
     }
     tf_socket_move(&conn->socket, client->socket, on_ready, conn);
     conn->gateway_bar = client->bar;
+    conn->is_on_loopback = client->is_on_loopback;
     conn->bar = websocket_bar(conn);
     if (start(conn, true)) {
         feed(conn, client->input);

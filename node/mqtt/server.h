@@ -38,6 +38,7 @@ typedef struct tf_mqtt_conn {
     struct event *linger;                                /* NULL until the client is closed */
     const char *bar;                                     /* NULL, or why it may not be anonymous; static */
     const char *(*gateway_bar)(const tf_socket *socket); /* NULL unless the WebSocket gateway has accepted it */
+    bool is_on_loopback;                                 /* the gateway's listener that has accepted it */
     tf_time since;                                       /* when it entered its list */
     tf_address address;
     char listener[TF_PEER_NAME_MAX + 1]; /* "" for [mqtt] and for WebSocket */

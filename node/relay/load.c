@@ -95,7 +95,7 @@ static tf_err read_config(tf_config **out, tf_relay_load *load)
         tf_config *config = *out;
         TF_ASSERT(config != NULL);
         tf_config_override(config, &load->flags->settings);
-        tf_config_mqtt_warn_if_open(config, &load->flags->settings, load->path, errors);
+        tf_config_mqtt_warn_if_open(config, load->path, errors);
         const tf_config *current = load->current != NULL ? load->current : config;
         load->is_json = load->is_json || config->log_format == TF_LOG_JSON;
         tf_log_set(load->log, TF_LOG_WARN, load->is_json ? TF_LOG_JSON : TF_LOG_LOGFMT);

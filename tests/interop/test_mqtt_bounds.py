@@ -91,12 +91,4 @@ def test_bridge_logs_a_message_that_it_cannot_read(world):
     relay.relay.err.wait_match("event=bridge_undeliverable bridge=cloud source=mqtt seq=1 ")
 
 
-def test_check_warns_if_anonymous_reaches_beyond_loopback(world):
-    for address, warns in ("127.0.0.1", False), ("0.0.0.0", True):
-        config = f"[mqtt]\naddress = 127.0.0.1:1883\nanonymous = yes\n[websocket]\naddress = {address}:8080\n"
-        check = world.twofold("check", "-c", world.write("relay.conf", config))
-        check.ends(lib.OK)
-        assert (b"also admits clients at /mqtt" in check.err.wait_end()) == warns
-
-
 lib.main(globals())

@@ -17,24 +17,25 @@ def check(world, config, status=lib.OK):
     return program.err.text()
 
 
-def test_anonymous_no_overrides_accept_any(world):
-    config = f"[mqtt]\npassword_file = {world.write('passwords', '')}\n"
-    relay = clients.Relay(world, config, "--accept", "any")
-    relay.relay.err.wait_for("warning: [mqtt]: accept = any also admits anonymous MQTT clients")
+def test_accept_any_implies_anonymous_clients_only_without_logins(world):
+    relay = clients.Relay(world, "", "--accept", "any")
+    for key in "password_file", "acl_file":
+        client = relay.raw()
+        config = f"[mqtt]\n{key} = {world.write(key, '')}\n"
+        relay.reload(config)
+        client.is_closed(0x87)
+        relay.raw(reason=0x87)
+        relay.reload(config + "anonymous = yes")
     client = relay.raw()
-    relay.reload(config + "anonymous = no")
+    relay.reload("[mqtt]\nanonymous = no")
     client.is_closed(0x87)
-    relay.raw(reason=0x87)
-    assert relay.relay.err.text().count("warning: [mqtt]") == 1
+    assert relay.relay.err.text().count("warning: [mqtt]") == 2
 
 
-def test_check_warns_of_unexpected_anonymous_access(world):
+def test_check_warns_that_accept_any_bypasses_the_logins(world):
     acl = f"[node]\naccept = any\n[mqtt]\nacl_file = {world.write('acl', '')}\n"
-    assert "admits anonymous MQTT clients" in check(world, acl)
+    assert "admits anonymous peers" in check(world, acl)
     assert check(world, acl + "anonymous = yes") == ""
-    both = "[mqtt]\nanonymous = yes\naddress = 127.0.0.1:1883\n[websocket]\naddress = "
-    assert "admits clients at /mqtt" in check(world, both + "0.0.0.0:7480")
-    assert check(world, both + "127.0.0.1:7480") == ""
 
 
 def test_star_in_a_filter_causes_a_warning(world):

@@ -170,6 +170,21 @@ def test_anonymous_pages_need_an_allowed_origin(world):
     socket(relay, Origin=FOREIGN).connect()
 
 
+def test_anonymous_on_loopback_does_not_open_an_outer_listener(world):
+    relay = start(world, clients.ANONYMOUS, "--websocket", "0.0.0.0:0")
+    socket(relay).connect().disconnect()
+    relay.ports["websocket"] = int(relay.relay.err.wait_match(r"gateway=websocket address=0\.0\.0\.0:(\d+)\s")[1])
+    socket(relay).connect(reason=0x87).is_closed()
+    socket(relay).connect(username="device", password="unchecked", reason=0x87).is_closed()
+    relay.relay.err.wait_for("[mqtt] listens only on loopback")
+    socket(relay).connect(password=relay.token()).disconnect()
+    for at, options in enumerate(([], ["--mqtt", "127.0.0.1:0", "--mqtt", "0.0.0.0:0"])):
+        other = clients.Relay(world, clients.ANONYMOUS, "--websocket", "0.0.0.0:0", *options, data=f"other{at}",
+                              listeners=())
+        other.ports["websocket"] = int(other.relay.err.wait_match(r"gateway=websocket address=\S+:(\d+)\s")[1])
+        socket(other).connect().disconnect()
+
+
 def test_client_certificates_cannot_be_avoided_by_anonymous_pages(world):
     cert, key = certificate(world)
     relay = start(world)
