@@ -54,7 +54,7 @@ def test_appended_channel_section_applies_in_each_example_file(world):
         is_server = "ticket =" not in text
         if is_server:
             world.twofold("enroll", node.invite("ops"), "--as", name, "--name", "alice").ends(OK)
-        rights = RIGHTS if is_server else "read = any\nwrite = any\n" if cases is GROUP else ""
+        rights = RIGHTS if is_server else "read = any\nwrite = any\n"
         sections = [f'[channel "{case[0]}"]\n{rights}max_count = {70 + at}\n' for at, case in enumerate(cases)]
         assert "[channel" not in append(node, "".join(sections)), name
         for is_restarted in False, True:
