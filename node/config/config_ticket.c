@@ -125,11 +125,6 @@ bool tf_config_is_isolated(const tf_config *config)
     return config->on_rename == TF_ON_RENAME_STOP && config->renamed[0] != '\0';
 }
 
-bool tf_config_pauses_pulls(const tf_config *config)
-{
-    return config->on_rename == TF_ON_RENAME_PAUSE && config->renamed[0] != '\0';
-}
-
 bool tf_config_own_name(const tf_config *config, const tf_config_peer *peer, char out[TF_PEER_NAME_MAX + 1])
 {
     const char *name = config->name;

@@ -82,69 +82,79 @@ static void save_if_new(const tf_front_host *host, const char *enrolled, const o
     }
 }
 
-/* Fills *name. Returns the enrolled name whose record differs from it, or NULL. */
-static const char *find_rename(own_name *name, const tf_config *config, const char *data, const tf_node_id *self)
+typedef struct finding {
+    own_name name;
+    bool has_record;
+    const char *enrolled; /* the name whose record differs; NULL: the node was not renamed */
+    tf_on_rename effect;
+} finding;
+
+static finding compare(const tf_config *config, const char *data, const tf_node_id *self, tf_on_rename effect)
 {
     uint8_t bytes[NAME_SIZE];
-    const char *found = NULL;
-    *name = name_of(config, config->on_rename == TF_ON_RENAME_PAUSE ? STATIC_NAME : CURRENT_NAME);
-    for (size_t i = 0; name->text[0] != '\0' && i < config->peer_count; i++) {
+    finding f = {.name = name_of(config, effect == TF_ON_RENAME_PAUSE ? STATIC_NAME : CURRENT_NAME), .effect = effect};
+    for (size_t i = 0; f.name.text[0] != '\0' && i < config->peer_count; i++) {
         const char *enrolled = config->peers[i].enrolled_name;
         if (enrolled[0] == '\0') {
             continue;
         }
-        if (strcmp(name->text, enrolled) == 0) { /* the remedy can name only one of several */
-            return NULL;
+        if (strcmp(f.name.text, enrolled) == 0) { /* the remedy can name only one of several */
+            return (finding){.has_record = true};
         }
-        const tf_slice saved = tf_data_read(record_path(data, self, enrolled, name->kind).text, bytes, sizeof(bytes));
-        if (saved.len > 0 && !tf_slice_eq(saved, tf_slice_str(name->text))) {
-            found = enrolled;
+        const tf_slice saved = tf_data_read(record_path(data, self, enrolled, f.name.kind).text, bytes, sizeof(bytes));
+        f.has_record = f.has_record || saved.len > 0;
+        if (saved.len > 0 && !tf_slice_eq(saved, tf_slice_str(f.name.text))) {
+            f.enrolled = enrolled;
         }
     }
-    return found;
+    return f;
+}
+
+/* At the first start after release 0.8, the only record may be of a transient name, so a difference only warns. */
+static finding examine(const tf_config *config, const char *data, const tf_node_id *self)
+{
+    const finding f = compare(config, data, self, config->on_rename);
+    const bool lacks_static_record = f.name.kind == STATIC_NAME && f.name.text[0] != '\0' && !f.has_record;
+    return lacks_static_record ? compare(config, data, self, TF_ON_RENAME_WARN) : f;
 }
 
 /* -- the consequences ---------------------------------------------------------------------------------------------- */
 
-static void describe(char out[TF_WHY_MAX], const tf_config *config, const own_name *name, const char *enrolled)
+void tf_renamed_detect(tf_config *config, const char *data, const tf_node_id *self)
 {
     static const char *const effects[] = {[TF_ON_RENAME_PAUSE] = "so its pulls are paused; " REMEDY "=",
                                           [TF_ON_RENAME_STOP] = "so it connects to nobody; " REMEDY "to",
                                           [TF_ON_RENAME_WARN] = "but keeps its enrolled name; " REMEDY "to"};
-    (void)tf_why(out, "this node was renamed to %.64s, %s %s", name->text, effects[config->on_rename], enrolled);
-}
-
-void tf_renamed_detect(tf_config *config, const char *data, const tf_node_id *self)
-{
-    own_name name;
-    const char *enrolled = find_rename(&name, config, data, self);
+    const finding f = examine(config, data, self);
+    config->pauses_pulls = f.enrolled != NULL && f.effect == TF_ON_RENAME_PAUSE;
     config->renamed[0] = '\0';
-    if (enrolled != NULL) {
-        describe(config->renamed, config, &name, enrolled);
+    if (f.enrolled != NULL) {
+        (void)tf_why(config->renamed, "this node was renamed to %.64s, %s %s", f.name.text, effects[f.effect],
+                     f.enrolled);
     }
 }
 
 void tf_renamed_review(const tf_front_host *host)
 {
     char explanation[TF_EXPLANATION_MAX] = "";
-    own_name name;
     const tf_config *config = host->config;
+    const bool is_renamed = config->renamed[0] != '\0';
+    const finding f = is_renamed ? examine(config, host->data, tf_node_get_id(host->node)) : (finding){0};
+    if (f.enrolled != NULL) {
+        TF_LOG(host->log, TF_LOG_WARN, "renamed", NULL, tf_log_str("name", f.name.text),
+               tf_log_str("enrolled_as", f.enrolled), tf_log_str("reason", config->renamed));
+    }
+    if (f.enrolled != NULL && config->pauses_pulls) {
+        (void)snprintf(explanation, sizeof(explanation),
+                       "it was renamed, so its pulls are paused; unless it is a copy, set [node] name = %s",
+                       f.enrolled);
+    }
+    tf_node_set_warning(host->node, TF_WARNING_RENAMED, is_renamed);
+    tf_node_explain_warning(host->node, TF_WARNING_RENAMED, explanation);
     for (name_kind kind = 0; kind < NAME_KINDS; kind++) {
-        name = name_of(config, kind);
+        const own_name name = name_of(config, kind);
         for (size_t i = 0; i < config->peer_count; i++) {
             save_if_new(host, config->peers[i].enrolled_name, &name);
         }
     }
-    const bool is_detected = config->renamed[0] != '\0';
-    const char *enrolled = is_detected ? find_rename(&name, config, host->data, tf_node_get_id(host->node)) : NULL;
-    if (enrolled != NULL) {
-        TF_LOG(host->log, TF_LOG_WARN, "renamed", NULL, tf_log_str("name", name.text),
-               tf_log_str("enrolled_as", enrolled), tf_log_str("reason", config->renamed));
-    }
-    if (enrolled != NULL && tf_config_pauses_pulls(config)) {
-        (void)snprintf(explanation, sizeof(explanation),
-                       "it was renamed, so its pulls are paused; unless it is a copy, set [node] name = %s", enrolled);
-    }
-    tf_node_set_warning(host->node, TF_WARNING_RENAMED, is_detected);
-    tf_node_explain_warning(host->node, TF_WARNING_RENAMED, explanation);
 }

@@ -212,9 +212,10 @@ def test_first_start_after_the_last_release_records_the_name_anew(world):
     fleet = Fleet(world)
     car = fleet.vehicle("car1")
     assert boot_on_host(car, "host1\n", "host1", binary=releases.binary(world)) is None
-    assert boot_on_host(car, "host2\n", "host2") is None
+    assert "keeps its enrolled name" in boot_on_host(car, "host2\n", "host2")
     fleet.send("cmd/car1", "go")
     car.expect("go")
+    assert boot_on_host(car, "host2\n", "host2") is None
     assert "paused" in boot_on_host(car, "host3\n", "host3")
 
 

@@ -113,7 +113,7 @@ static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *de
     if (tf_config_is_isolated(b->host->config)) { /* a clone would take over the original's session */
         return "this node was renamed, and has on_rename = stop";
     }
-    if (tf_config_pauses_pulls(b->host->config) && e->settings->rule_counts[TF_BRIDGE_PULL] > 0) {
+    if (b->host->config->pauses_pulls && e->settings->rule_counts[TF_BRIDGE_PULL] > 0) {
         return "this node was renamed, and the broker would deliver the session's messages to it";
     }
     if (tf_hub_key_tenure(b->context.view.hub) == TF_KEY_ELSEWHERE) { /* the lease is in the name of the key */
