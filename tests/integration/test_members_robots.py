@@ -81,7 +81,7 @@ def test_call_needs_the_pattern_and_the_right_at_both_members(site):
     b.serve_object("api/door")
     plain = site.member_file
     for member, config, words in ((a, plain.replace("call = api/*", "call = api/lamp"), "[mesh] call"),
-                                  (a, '[channel "b/api/*"]\nwrite = any\n' + plain, "forbidden"),
+                                  (a, '[channel "b/api/*"]\nread = none\n' + plain, "forbidden"),
                                   (b, '[channel "api/door"]\nread = any\nwrite = any\n' + plain, "forbidden")):
         assert a.client("call", "b/api/door", "open").ends(OK)[0] == b"b open\n"
         member.reload(config)

@@ -25,7 +25,7 @@ def wait_warning(member, words):
 
 @on_site()
 def test_members_lists_the_group_for_any_local_program(site):
-    site.member_file = site.member_file.replace('[channel "*"]\nread = any', '[channel "*"]')
+    site.member_file = site.member_file.replace("accept = owner", "accept = local")  # so programs have no rights
     site.member_file = site.member_file.replace("eth*,en*,wl*", "wlan0, br0\nlan = eth0")
     a, b = site.add("a", "b")
     site.enroll("c", site.ticket)
@@ -64,7 +64,7 @@ def test_wrong_names_and_rights_are_reported(site):
         assert "no member is named 'B'; the members are a (this node), b" in a.client(*command).ends(REFUSED)[1]
     assert site.add("late")[0].read("private/a/files", 1) == ["hello"]
     assert len(list_group(a)["warnings"]) == 2
-    a.reload(a.config.replace("any, group:team@east", "any, group:team"))
+    a.reload(a.config.replace("read = group:team@east", "read = group:team"))
     wait_warning(a, "other members cannot pull all/*")
     assert a.program.err.text().count("messages of to/B") == 1
 

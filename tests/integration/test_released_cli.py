@@ -11,6 +11,8 @@ EXCLUSIONS = {
     "test_check:test_warnings_do_not_fail": "a narrower section applies wherever it stands, so it causes no warning",
     "test_check:test_risks_of_a_fleet_are_named_with_their_remedy":
         "MQTT's channels have no default age, so check does not warn of one",
+    "test_check:test_rights_that_leave_out_the_group_are_named":
+        "it edits the word any in a printed file, whose lists now name only others",
     "test_durable:test_from_counts_when_there_is_no_position_and_others_have_their_own":
         "a new durable name starts at the first stored message, unless it asks for new ones",
     "test_library_programs:test_free_sends_what_the_last_ack_has_overtaken": STRUCT_API,

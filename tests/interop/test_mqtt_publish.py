@@ -44,6 +44,7 @@ def test_acks_follow_the_commit_and_pings_pass(world):
 
 def test_final_refusals(world):
     config = ALARMS + '[channel "alarm"]\nwrite = user:nobody\n[channel "mqtt"]\nread = any\nwrite = any\n'
+    config += "manage = any\n"
     relay = Relay(world, config)
     client = relay.raw("new").publish("alarm", reason=0x87).publish("alarm", qos=2, reason=0x87).publish("alarm", qos=0)
     client.publish("t" * 4097, reason=0x90).publish("t" * 4096, "long")

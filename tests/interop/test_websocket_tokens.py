@@ -236,7 +236,7 @@ def test_peers_can_tell_guests_from_users(world):
 
 def test_token_command_signs_as_the_relay_expects(world):
     def token():
-        return world.twofold("token", "--data", "relay", "alice").succeeds().decode().strip()
+        return world.twofold("token", "--data", "relay", "alice", "--channel", "c").succeeds().decode().strip()
 
     gateway = Gateway(world)
     gateway.reload(f"[gateway]\ntoken_secret = {world.path('elsewhere')}")
@@ -256,7 +256,7 @@ def test_token_command_finds_the_system_service(world):
     gateway = Gateway(world)
     pathlib.Path(world.path("lib")).mkdir()
     pathlib.Path(world.path("lib/twofold")).symlink_to(world.path("relay"))
-    script = 'mount --bind "$1" /var/lib && exec "$2" token alice'
+    script = 'mount --bind "$1" /var/lib && exec "$2" token alice --channel c'
     command = lib.Program(["unshare", "-m", "sh", "-c", script, "sh", world.path("lib"), lib.TWOFOLD], env=world.env)
     assert answer(gateway, command.succeeds().decode().strip()) == "alice"
 
