@@ -206,10 +206,10 @@ const tf_help_page tf_help_pages[] = {
     {
         .command = "peer",
         .subcommand = "rm",
-        .synopsis = "NAME [-c FILE | --data DIR]",
-        .summary = "remove an enrolled peer, with its rights",
+        .synopsis = "NAME [--keep-ticket] [-c FILE | --data DIR]",
+        .summary = "remove an enrolled peer, and close the ticket that it enrolled with",
         .text = "`twofold peer ls` lists the names.\n" NAMES_THE_RELAY,
-        .options = RELAY_OPTIONS,
+        .options = "keep-ticket " RELAY_OPTIONS,
         .example = "twofold peer rm laptop\n",
     },
     {
@@ -230,6 +230,15 @@ const tf_help_page tf_help_pages[] = {
         .options = RELAY_OPTIONS,
         .example = "ticket=$(twofold invite guest)\n"
                    "twofold peer revoke \"$ticket\"\n",
+    },
+    {
+        .command = "peer",
+        .subcommand = "resume",
+        .synopsis = "[-c FILE | --data DIR]",
+        .summary = "admit the enrolled peers that wait after a restore",
+        .text = "First repeat each `peer rm`, `peer set` and `peer revoke` since the backup.\n" NAMES_THE_RELAY,
+        .options = RELAY_OPTIONS,
+        .example = "twofold peer resume\n",
     },
     {
         .command = "remote",
@@ -313,7 +322,9 @@ const tf_help_page tf_help_pages[] = {
     {
         .command = "restore",
         .text = "The data directory must not have a store yet. The backup's key and secrets are restored too, but\n"
-                "never replace existing ones. Use -c FILE if the configuration names their files.\n",
+                "never replace existing ones. Use -c FILE if the configuration names their files.\n"
+                "In the relay's own directory, removed peers stay removed. In a new one, all enrolled peers wait for\n"
+                "`twofold peer resume`.\n",
         .example = "twofold backup tuesday\n"
                    "twofold restore tuesday --data restored\n",
     },

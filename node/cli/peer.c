@@ -10,11 +10,13 @@
 typedef struct command {
     tf_admin_client client;
     const char *groups;
+    bool keeps_ticket;
 } command;
 
 const tf_option tf_peer_flags[] = {
     TF_CLI_STORE_OPTIONS,
     {0, "groups", "LIST", "set: all groups of the peer, separated by commas; '' for none", TF_TEXT(command, groups)},
+    {0, "keep-ticket", NULL, "rm: leave open the ticket that the peer enrolled with", TF_FLAG(command, keeps_ticket)},
     {0, "json", NULL, "print one JSON object per line on stdout (v = 1)", TF_FLAG(tf_admin_client, json)},
     {0},
 };
@@ -131,17 +133,32 @@ static int set_groups(const tf_admin_client *client, const char *name, const cha
     return code;
 }
 
-static int remove_peer(const tf_admin_client *client, const char *name)
+static int remove_peer(const tf_admin_client *client, const char *name, bool keeps_ticket)
 {
     char resource[RESOURCE_MAX];
     json_t *result = NULL;
-    (void)snprintf(resource, sizeof(resource), TF_ROUTE_REMOVE "?name=%s", name);
+    (void)snprintf(resource, sizeof(resource), TF_ROUTE_REMOVE "?name=%s%s", name,
+                   keeps_ticket ? "&keep_ticket=yes" : "");
     int code = tf_admin_client_call(client, "POST", resource, &result);
     json_t *peer = changed_peer(result);
     if (peer != NULL) {
         bool is_open = json_is_true(json_object_get(result, "ticket_is_open"));
+        (void)json_object_set(peer, "closed_ticket", json_object_get(result, "closed_ticket"));
         tf_report_print(tf_out(), TF_REPORT_ADD(peer, tf_field_bool("ticket_is_open", is_open)), client->json,
-                        "removed {name}\n");
+                        "removed {name}\n[closed_ticket?closed its ticket {closed_ticket}; machines that have not "
+                        "enrolled yet need a new one\n]");
+    }
+    json_decref(result);
+    return code;
+}
+
+static int resume(const tf_admin_client *client)
+{
+    json_t *result = NULL;
+    const int code = tf_admin_client_call(client, "POST", TF_ROUTE_RESUME, &result);
+    if (code == TF_EXIT_OK) {
+        tf_report_print(tf_out(), TF_REPORT(tf_field_json("peers", json_incref(json_object_get(result, "peers")))),
+                        client->json, "resumed; enrolled peers: {peers}\n");
     }
     json_decref(result);
     return code;
@@ -175,7 +192,8 @@ static int change(const command *c, const char *verb, const char *operand)
     if (!tf_peer_name_is_valid(tf_slice_str(operand))) {
         return tf_usage("peer", "'%s' is not a peer's name; `twofold peer ls` lists them", operand);
     }
-    return c->groups != NULL ? set_groups(&c->client, operand, c->groups) : remove_peer(&c->client, operand);
+    return c->groups != NULL ? set_groups(&c->client, operand, c->groups)
+                             : remove_peer(&c->client, operand, c->keeps_ticket);
 }
 
 int tf_cmd_peer(int argc, char **argv)
@@ -189,16 +207,23 @@ int tf_cmd_peer(int argc, char **argv)
     bool sets = strcmp(verb, "set") == 0;
     bool lists = o.operand_count == 1 && (strcmp(verb, "ls") == 0 || strcmp(verb, "invites") == 0);
     bool changes = o.operand_count == 2 && (sets || strcmp(verb, "rm") == 0 || strcmp(verb, "revoke") == 0);
-    if (!lists && !changes) {
-        return tf_usage("peer", "expected one of: ls, rm NAME, invites, revoke INVITE, set NAME --groups LIST%s",
+    bool resumes = o.operand_count == 1 && strcmp(verb, "resume") == 0;
+    if (!lists && !changes && !resumes) {
+        return tf_usage("peer",
+                        "expected one of: ls, rm NAME, invites, revoke INVITE, set NAME --groups LIST, resume%s",
                         tf_suggest_subcommand("peer", verb).text);
     }
     if (sets != (c.groups != NULL)) {
         return tf_usage("peer", sets ? "set needs --groups LIST; use '' for no group" : "--groups applies only to set");
     }
+    if (c.keeps_ticket && strcmp(verb, "rm") != 0) {
+        return tf_usage("peer", "--keep-ticket applies only to rm");
+    }
     int code = tf_admin_client_locate(&c.client);
     if (code == TF_EXIT_OK) {
-        code = lists ? list(&c.client, strcmp(verb, "ls") == 0) : change(&c, verb, o.operands[1]);
+        code = resumes ? resume(&c.client)
+               : lists ? list(&c.client, strcmp(verb, "ls") == 0)
+                       : change(&c, verb, o.operands[1]);
     }
     return tf_out_finish("peer", code);
 }

@@ -3,7 +3,13 @@
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
 #include "node/relay/enrollment/enrollment.h"
+#include "node/relay/enrollment/rollback.h"
 #include "node/sys/edge_mem.h"
+
+#define LATER_PEERS "peers that enrolled after the backup may need `twofold invite NAME --key NODE_ID`"
+#define HELD                                                                                                           \
+    "enrolled peers and tickets will wait; start the relay, repeat each later `peer rm` and `peer set`, then run "     \
+    "`twofold peer resume`; "
 
 /* Reads the block at the table's position, or skips the gap there. */
 static tf_err read_block(tf_table *table, tf_db *db, const tf_store_channel *channel)
@@ -50,7 +56,7 @@ static json_t *open_invitations(const tf_rows *rows)
     return list;
 }
 
-void tf_restored_fleet_read(json_t **out, tf_db *db)
+void tf_restored_fleet_read(json_t **out, tf_db *db, const char *data)
 {
     tf_store_channel channel;
     tf_table *table = NULL;
@@ -60,8 +66,9 @@ void tf_restored_fleet_read(json_t **out, tf_db *db)
             return;
         }
     } while (!tf_slice_eq(channel.name, tf_slice_str(TF_REGISTRY_TABLE)));
-    *out = TF_OBJECT(tf_field_str("warning", TF_RESTORE_WARNING));
     tf_err err = load(&table, db, &channel);
+    const bool is_held = err != TF_OK || tf_rollback_will_hold(data, tf_table_rows(table));
+    *out = TF_OBJECT(tf_field_str("warning", is_held ? HELD LATER_PEERS : LATER_PEERS), tf_field_bool("held", is_held));
     if (err == TF_OK) {
         (void)TF_REPORT_ADD(*out, tf_field_uint("peers", tf_registry_peer_count(tf_table_rows(table))),
                             tf_field_json("invitations", open_invitations(tf_table_rows(table))));
@@ -76,7 +83,9 @@ void tf_restored_fleet_print(const json_t *fleet)
 {
     const json_t *invitations = json_object_get(fleet, "invitations");
     tf_report_render(tf_out(), fleet, "warning: {warning}\n");
-    if (json_array_size(invitations) > 0) {
+    if (!json_is_true(json_object_get(fleet, "held"))) {
+        (void)fputs("the relay will repeat the later removals, changes of groups and closings of tickets\n", tf_out());
+    } else if (json_array_size(invitations) > 0) {
         (void)fputs("open tickets; close those that were used or revoked since with `twofold peer revoke INVITE`:\n",
                     tf_out());
         tf_cli_print_invitations(invitations);

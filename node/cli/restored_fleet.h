@@ -6,8 +6,8 @@
 
 #include "node/store/tools/backup.h"
 
-/* If the store has a registry, it sets *out to a new report. */
-void tf_restored_fleet_read(json_t **out, tf_db *db);
+/* If the store has a registry, it sets *out to a new report. `data` is the data directory. */
+void tf_restored_fleet_read(json_t **out, tf_db *db, const char *data);
 void tf_restored_fleet_print(const json_t *fleet);
 
 #endif

@@ -51,6 +51,7 @@ bool tf_registry_node_is_loaded(const tf_registry_node *registry);
 const char *tf_registry_node_problem(const tf_registry_node *registry);
 /* For the queries of registry.h. Never NULL; valid until the current callback returns. */
 const tf_rows *tf_registry_node_rows(const tf_registry_node *registry);
+tf_table_mark tf_registry_node_mark(const tf_registry_node *registry);
 int64_t tf_registry_node_now_ms(const tf_registry_node *registry);
 bool tf_registry_node_has_open_invitation(tf_registry_node *registry);
 
@@ -66,6 +67,7 @@ typedef struct tf_registry_listener {
     tf_list_node in_list;
     void (*noted)(void *ctx, const tf_registry_note *note);      /* of any relay, including this one */
     void (*peer_added)(void *ctx, const tf_registry_peer *peer); /* a new key; `settled` follows */
+    void (*changed)(void *ctx, const tf_row_change *change);     /* before the owner is told */
     void (*settled)(void *ctx); /* the rows may have changed, and the owner knows how */
     void *ctx;
 } tf_registry_listener;

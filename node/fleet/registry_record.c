@@ -283,6 +283,13 @@ void tf_registry_name_put(tf_rows *rows, tf_slice name, const tf_registry_name *
     put_value(rows, key, &v);
 }
 
+void tf_registry_groups_date_put(tf_rows *rows, const tf_node_id *key, int64_t time_ms)
+{
+    value v;
+    tf_wr_u64(begin_value(&v), (uint64_t)time_ms);
+    put_value(rows, tf_registry_key_of_node(TF_KIND_GROUPS_DATE, key), &v);
+}
+
 bool tf_registry_relay_read(const tf_row *row, tf_registry_relay *out)
 {
     tf_reader r;
@@ -345,6 +352,11 @@ tf_registry_outcome tf_registry_request_check(const tf_registry_request *request
         return check_invitation(request);
     case TF_REGISTRY_SET_GROUPS:
         return check_names(request);
+    case TF_REGISTRY_KEEP_OUT:
+        return request->name.len > 0 ? check_names(request) : TF_REGISTRY_NAME_INVALID;
+    case TF_REGISTRY_HOLD:
+    case TF_REGISTRY_RESUME:
+    case TF_REGISTRY_DATE_GROUPS:
     case TF_REGISTRY_REVOKE:
     case TF_REGISTRY_REDEEM:
     case TF_REGISTRY_ENROLL: /* the invitation may have the name */
@@ -375,6 +387,11 @@ void tf_registry_request_write(tf_writer *w, const tf_registry_request *request,
         tf_wr_u64(w, request->invitation);
     } else if (request->verb == TF_REGISTRY_SET_GROUPS) {
         write_groups(w, &request->groups);
+    } else if (request->verb == TF_REGISTRY_DATE_GROUPS || request->verb == TF_REGISTRY_KEEP_OUT) {
+        write_node(w, &request->key);
+        tf_wr_u64(w, (uint64_t)request->time_ms);
+        tf_wr_u64(w, request->invitation);
+        write_groups(w, &request->groups);
     }
 }
 
@@ -384,10 +401,6 @@ bool tf_registry_request_read(tf_slice in, tf_registry_request *out, tf_registry
     tf_rd_init(&r, in);
     unsigned verb = tf_rd_u8(&r);
     unsigned flags = tf_rd_u8(&r);
-    if (verb < TF_REGISTRY_INVITE ||
-        (verb > TF_REGISTRY_REMOVE && verb != TF_REGISTRY_REDEEM && verb != TF_REGISTRY_SET_GROUPS)) {
-        return false;
-    }
     *out = (tf_registry_request){.verb = (tf_registry_verb)verb, .replaces = (flags & FLAG_REPLACES) != 0};
     *reserved = (tf_registry_reserved){(flags & FLAG_REQUESTED) != 0, (flags & FLAG_INVITED) != 0};
     out->name = read_text(&r, is_name_or_empty);
@@ -403,6 +416,11 @@ bool tf_registry_request_read(tf_slice in, tf_registry_request *out, tf_registry
     } else if (verb == TF_REGISTRY_REVOKE) {
         out->invitation = tf_rd_u64(&r);
     } else if (verb == TF_REGISTRY_SET_GROUPS) {
+        read_groups(&r, &out->groups);
+    } else if (verb == TF_REGISTRY_DATE_GROUPS || verb == TF_REGISTRY_KEEP_OUT) {
+        read_into(&r, out->key.bytes, TF_NODE_ID_LEN);
+        out->time_ms = (int64_t)tf_rd_u64(&r);
+        out->invitation = tf_rd_u64(&r);
         read_groups(&r, &out->groups);
     }
     return tf_rd_end(&r) == TF_OK && tf_registry_request_check(out) == TF_REGISTRY_OK;

@@ -19,7 +19,9 @@ typedef enum tf_registry_kind {
     TF_KIND_SAVED_KEYS, /* the key of a peer; the value is a tf_key_tags */
     TF_KIND_SUCCESSOR,  /* the previous key of a relay; the value is its new key */
     TF_KIND_NOTE,       /* nothing; the value is the last note */
-    TF_KIND_SHARING     /* the key of a relay whose next registration keeps the other keys at its address; no value */
+    TF_KIND_SHARING,    /* the key of a relay whose next registration keeps the other keys at its address; no value */
+    TF_KIND_HOLD,       /* nothing; no value */
+    TF_KIND_GROUPS_DATE /* the key of an enrolled or removed peer; the value is a time */
 } tf_registry_kind;
 
 /* They share the numbers of tf_registry_verb. */
@@ -61,6 +63,7 @@ void tf_registry_invitation_put(tf_rows *rows, tf_registry_kind kind, const tf_r
 /* A missing row reads as a name that was never used. */
 tf_registry_name tf_registry_name_get(const tf_rows *rows, tf_slice name);
 void tf_registry_name_put(tf_rows *rows, tf_slice name, const tf_registry_name *state);
+void tf_registry_groups_date_put(tf_rows *rows, const tf_node_id *key, int64_t time_ms);
 bool tf_registry_relay_read(const tf_row *row, tf_registry_relay *out);
 void tf_registry_relay_put(tf_rows *rows, const tf_registry_relay *relay);
 bool tf_registry_handover_read(const tf_row *row, tf_node_id *from, tf_node_id *to);

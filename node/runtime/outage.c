@@ -12,6 +12,7 @@ struct tf_outage {
     tf_node *node;
     bool is_down;
     bool is_shedding;
+    bool is_holding;
     tf_time lasts_at; /* when that state has lasted for DOWN_FOR or UP_FOR */
     tf_timer timer;
     tf_list watchers;
@@ -122,8 +123,35 @@ bool tf_outage_is_shedding(const tf_outage *outage)
 
 bool tf_outage_sheds(const tf_outage *outage, const tf_node_id *key)
 {
-    const tf_known_key *known = outage->is_shedding ? tf_node_find_key(outage->node, key) : NULL;
+    const tf_known_key *known = outage->is_shedding || outage->is_holding ? tf_node_find_key(outage->node, key) : NULL;
     return known != NULL && known->kind == TF_KNOWN_ENROLLED;
+}
+
+static void shed(const tf_outage *outage)
+{
+    for (tf_connection *c = tf_connection_next(outage->node, NULL), *next = NULL; c != NULL; c = next) {
+        next = c->next;
+        if (!c->agreed.dialler && tf_outage_sheds(outage, &c->peer_id)) {
+            tf_connection_close(c, TF_CLOSE_DRAINING, TF_OUTAGE_REASON);
+        }
+    }
+    outage->node->awake = true;
+}
+
+void tf_outage_set_holding(tf_outage *outage, bool is_on)
+{
+    const bool begins = is_on && !outage->is_holding;
+    outage->is_holding = is_on;
+    if (begins) {
+        shed(outage);
+    }
+}
+
+void tf_outage_review_key(tf_outage *outage, const tf_node_id *key)
+{
+    if (tf_outage_sheds(outage, key) && tf_connection_next_of(outage->node, key, NULL) != NULL) {
+        shed(outage);
+    }
 }
 
 void tf_outage_set_shedding(tf_outage *outage, bool is_on)
@@ -139,13 +167,7 @@ void tf_outage_set_shedding(tf_outage *outage, bool is_on)
     }
     TF_LOG(node->config.log, TF_LOG_WARN, "shedding_peers", NULL,
            tf_log_str("reason", "the database is unreachable from here, and another relay reaches it"));
-    for (tf_connection *c = tf_connection_next(node, NULL), *next = NULL; c != NULL; c = next) {
-        next = c->next;
-        if (!c->agreed.dialler && tf_outage_sheds(outage, &c->peer_id)) {
-            tf_connection_close(c, TF_CLOSE_DRAINING, TF_OUTAGE_REASON);
-        }
-    }
-    node->awake = true;
+    shed(outage);
 }
 
 /* The next WELCOME has the news. */

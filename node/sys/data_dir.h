@@ -34,10 +34,12 @@
 #define TF_METERED_FILE "metered"           /* node/relay/meter/usage.c */
 #define TF_MQTT_BRIDGE_FILES "mqtt-bridge-" /* node/mqtt/bridge/ledger.c */
 
-/* Only with PostgreSQL. The last two change often, so they are overwritten in place. */
-#define TF_STORE_CLOCK_FILE "store.clock"     /* node/runtime/storage.c */
-#define TF_STORE_COMMIT_FILE "store.commit"   /* node/store/postgres/last_commit.c */
-#define TF_REGISTRY_SEEN_FILE "registry-seen" /* node/relay/enrollment/rollback.c */
+/* It outlives the store, and is appended to. In a backup it would be as old as the store, and prevent the hold. */
+#define TF_REGISTRY_COPY_FILE "registry-copy" /* node/relay/enrollment/copy.c */
+
+/* Only with PostgreSQL. The last changes often, so it is overwritten in place. */
+#define TF_STORE_CLOCK_FILE "store.clock"   /* node/runtime/storage.c */
+#define TF_STORE_COMMIT_FILE "store.commit" /* node/store/postgres/last_commit.c */
 
 /* It holds more than the system accepts, so a path that is too long fails instead of naming another file. */
 typedef struct tf_data_path {

@@ -235,15 +235,16 @@ class SideFiles:
         self.check_name()
         self.check_fallback_and_lifeline()
         log = self.depot.relay.err.text()
-        assert "commits_lost" not in log and "registry_restored" not in log, log
+        assert "commits_lost" not in log and "peers_held" not in log, log
 
     def resume_on_the_earlier_dump(self) -> None:
-        """Only store.commit and registry-seen show that the database was restored."""
+        """Only store.commit shows that the database was restored."""
         self.start_depot()
+        for event in "commits_lost", "peers_held":
+            self.depot.relay.err.wait_for(event)
+        self.depot.command("peer", "resume").ends(lib.OK)
         found, saved = self.identities(), self.saved_identities()
         assert found["epoch"] != saved["epoch"] and found["messages"] == saved["messages"], (found, saved)
-        for event in "commits_lost", "registry_restored":
-            self.depot.relay.err.wait_for(event)
 
     def observe(self) -> dict[str, Any]:
         """The metrics and status fields of the depot, and of a vehicle that runs its fallback, after `resume`."""

@@ -12,7 +12,7 @@ def fill(world, data="relay"):
     ticket = world.twofold("invite", "--data", data, "--uses", "3", "--group", "cars").ends(0)[0].decode().strip()
     for name in "kept", "gone":
         enroll(world, ticket, name).ends(0)
-    world.twofold("peer", "rm", "gone", "--data", data).ends(0)
+    world.twofold("peer", "rm", "gone", "--keep-ticket", "--data", data).ends(0)
     return ticket
 
 

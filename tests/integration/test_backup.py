@@ -164,6 +164,7 @@ def test_fleet_returns_to_a_depot_of_which_only_the_backup_is_left(world):
     shutil.rmtree(world.path("depot"))
     restore(world, data="depot").succeeds()
     depot.start()
+    depot.tool("peer", "resume")
     car.put(9, 10)
     depot.holds((1, 10))
     Relay(world, "car2", late).put(1, 2)

@@ -229,6 +229,7 @@ SHARED = {
     "peer": (beside_relay, "^desk "),
     "peer ls": (beside_relay, "^desk "),
     "peer revoke": (beside_relay, "^revoked "),
+    "peer resume": (beside_relay, "^resumed; "),
     "remote add": (then("twofold remote ls"), "^home "),
     "remote": (beside_relay, "^home "),
     "remote rm": (then("twofold remote ls"), r"\Adepot .*\nhome .*\n\Z"),

@@ -1,4 +1,4 @@
-"""Changes of groups at the depot, and what a restore says about the changes that it undoes."""
+"""Changes of groups and removals at the depot, and what a restore says about its peers and tickets."""
 import json
 import shutil
 
@@ -48,6 +48,21 @@ def replacement_of_a_removed_peer_gets_only_the_named_groups(world, store):
         assert depot.groups() == {"bob": groups}
 
 
+@on_both_stores
+def removal_closes_the_ticket_of_the_peer(world, store):
+    depot = Depot(world, store=store)
+    ticket, other = depot.invite("--uses", "9"), depot.invite()
+    for name in "ann", "bob", "cyd":
+        enroll(world, ticket, name).ends(lib.OK)
+    closed = depot.rows("enrolled")[0]["invitation"]
+    out = depot.admin.command("peer", "rm", "bob").succeeds().decode()
+    assert out.startswith(f"removed bob\nclosed its ticket {closed}; "), out
+    assert "revoked" in enroll(world, ticket, "wiped").ends(lib.REFUSED)[1]
+    assert depot.admin.command("peer", "rm", "cyd").succeeds() == b"removed cyd\n"
+    enroll(world, other, "dan").ends(lib.OK)
+    assert depot.names() == ["ann", "dan"]
+
+
 def test_mistakes_are_named(world):
     Depot(world)
     peer = "peer", "--data", world.path("depot")
@@ -67,7 +82,7 @@ def both_ends_warn_of_localhost(world, store):
     assert "cannot be renamed" in enroll(world, depot.invite(), "localhost.localdomain").ends(lib.OK)[1]
 
 
-def test_restore_says_what_is_undone_and_lists_the_open_tickets(world):
+def test_restore_names_the_hold_and_lists_the_open_tickets(world):
     depot = Depot(world, store=DISK)
     enroll(world, depot.invite(), "bob").succeeds()
     ticket = depot.invite("--group", "ops")
@@ -75,10 +90,10 @@ def test_restore_says_what_is_undone_and_lists_the_open_tickets(world):
     depot.admin.command("backup", "saved").succeeds()
     enroll(world, ticket, "other").succeeds()
     out = world.twofold("restore", "--data", "restored", "saved").succeeds().decode()
-    assert all(words in out for words in ("removals", "uses of tickets are undone", opened[0]["id"], "ops")), out
+    assert all(words in out for words in ("peer rm", "twofold peer resume", opened[0]["id"], "ops")), out
     shutil.rmtree(world.path("restored"))
     fleet = json.loads(world.twofold("restore", "--data", "restored", "saved", "--json").succeeds())["fleet"]
-    assert (fleet["peers"], fleet["invitations"]) == (1, opened)
+    assert (fleet["peers"], fleet["invitations"], fleet["held"]) == (1, opened, True)
 
 
 lib.main(globals())

@@ -48,7 +48,10 @@ def test_peers_survive_backup_restore_and_repair(world):
     for data in "restored", "relay":
         assert report(world, "store", "check", "--data", data) == (0, 0)
         assert tables.index_version(world, data) == 5
-        tables.check(world, world.relay(data=data), data)
+        relay = world.relay(data=data)
+        if data == "restored":
+            world.twofold("peer", "resume", "--data", data).succeeds()
+        tables.check(world, relay, data)
 
 
 @with_servers

@@ -13,15 +13,13 @@
 #define TF_ROUTE_INVITATIONS "/api/v1/invitations"
 #define TF_ROUTE_REVOKE "/api/v1/invitations/revoke" /* POST; invitation */
 #define TF_ROUTE_ENROLLED "/api/v1/enrolled"
-#define TF_ROUTE_REMOVE "/api/v1/enrolled/remove" /* POST; name */
+#define TF_ROUTE_REMOVE "/api/v1/enrolled/remove" /* POST; name, keep_ticket */
 #define TF_ROUTE_SET "/api/v1/enrolled/set"       /* POST; name, groups (a lone comma for none) */
+#define TF_ROUTE_RESUME "/api/v1/enrolled/resume" /* POST */
 
 #define TF_INVITE_LIFETIME (TF_SECOND * 3600 * 24)
 #define TF_INVITE_USES_MAX 1000000u
 #define TF_INVITATION_ID_TEXT_MAX 17u
-#define TF_RESTORE_WARNING                                                                                             \
-    "later removals, changes of groups, revocations and uses of tickets are undone; repeat `peer rm` and `peer set`, " \
-    "and admit later peers again with `invite NAME --key NODE_ID`"
 
 extern const tf_front_kind tf_enrollment_front;
 /* For the host's admitter. It reserves the names of the [peer] sections. */

@@ -11,12 +11,12 @@ typedef struct tf_registrar {
     tf_registry_node *registry; /* the admitter's */
     tf_config_store_kind store;
     bool listens;
-    tf_endpoint listener; /* port 0: none that peers can dial */
-    bool is_shared;       /* the store; otherwise the rest is NULL */
+    tf_endpoint listener;         /* port 0: none that peers can dial */
+    struct tf_rollback *rollback; /* NULL: the store is in memory */
+    bool is_shared;               /* the store; otherwise the rest is NULL */
     struct tf_holders *holders;
     struct tf_address_watch *address_watch;
     struct tf_shedding *shedding;
-    struct tf_rollback *rollback;
 } tf_registrar;
 
 /* -- enrollment.c -- */
@@ -31,6 +31,7 @@ tf_http_reply tf_registrar_invite(void *front, const tf_http_request *request);
 tf_http_reply tf_registrar_revoke(void *front, const tf_http_request *request);
 tf_http_reply tf_registrar_remove(void *front, const tf_http_request *request);
 tf_http_reply tf_registrar_set(void *front, const tf_http_request *request);
+tf_http_reply tf_registrar_resume(void *front, const tf_http_request *request);
 tf_http_reply tf_registrar_list_peers(void *front, const tf_http_request *request);
 tf_http_reply tf_registrar_list_invitations(void *front, const tf_http_request *request);
 

@@ -88,7 +88,15 @@ struct vehicle {
     unsigned sessions;
 };
 
-typedef enum order { ORDER_REMOVE, ORDER_INVITE, ORDER_REPLACE, ORDER_REINVITE, ORDER_NEW_KEY } order;
+typedef enum order {
+    ORDER_REMOVE,
+    ORDER_REMOVE_AGAIN,
+    ORDER_RESUME,
+    ORDER_INVITE,
+    ORDER_REPLACE,
+    ORDER_REINVITE,
+    ORDER_NEW_KEY
+} order;
 
 struct fleet {
     const plan *plan;

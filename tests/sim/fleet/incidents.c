@@ -1,4 +1,5 @@
 /* Carries out the incidents of a plan. */
+#include "node/sys/data_dir.h"
 #include "tests/sim/fleet/database.h"
 #include "tests/sim/fleet/fleet.h"
 
@@ -97,11 +98,23 @@ static void restore_store(fleet *f)
     database_restore();
 }
 
+/* The operator then has to repeat the removal, and to resume the others. */
+static void lose_registry_copies(fleet *f)
+{
+    for (EACH_DEPOT(d, f)) {
+        REQUIRE(tf_data_delete(tf_data_path_of(d->machine.data, TF_REGISTRY_COPY_FILE).text));
+    }
+    f->shift.orders |= BIT(ORDER_REMOVE_AGAIN) | BIT(ORDER_RESUME);
+}
+
 static void restore(fleet *f)
 {
     const device *backend = &f->depots[0].backend;
     const tf_time backup_at = f->shift.began_at + f->shift.plan->details[RESTORE].from;
     restore_store(f);
+    if (HAS(f->shift.so_far, REMOVE) && variant_of(f, REMOVE) % 2 == 0) {
+        lose_registry_copies(f);
+    }
     for (uint32_t number = f->shift.first_message; number <= f->ledger.last; number++) {
         message *m = &f->ledger.messages[number];
         const tf_time seen_at = streams[m->stream].direction == DOWN ? m->acked_at : backend->arrivals[number];

@@ -92,8 +92,10 @@ static void submit(fleet *f, order what)
     char request[REQUEST_LEN];
     machine *m = &f->depots[world_draw(f->depot_count)].machine;
     const unsigned name = f->shift.focus->name;
-    if (what == ORDER_REMOVE) {
+    if (what == ORDER_REMOVE || what == ORDER_REMOVE_AGAIN) {
         FORMAT(request, "POST /api/v1/enrolled/remove?name=car%u", name);
+    } else if (what == ORDER_RESUME) {
+        FORMAT(request, "POST /api/v1/enrolled/resume");
     } else { /* the vehicle may be parked for weeks before it can use the ticket */
         FORMAT(request, INVITE "name=car%u&groups=cars,batch%u&expires=never%s", name, f->audits,
                what != ORDER_INVITE ? "&replace=yes" : "");
@@ -107,6 +109,9 @@ static void complete(fleet *f, order what, const char *ticket)
 {
     vehicle *v = f->shift.focus;
     f->shift.orders &= ~(1u << what);
+    if (what == ORDER_REMOVE_AGAIN || what == ORDER_RESUME) {
+        return;
+    }
     if (what == ORDER_REINVITE) {
         FORMAT(v->ticket, "%s", ticket);
         files_write_vehicle(v);
@@ -136,7 +141,7 @@ void operator_tick(fleet *f)
         submit(f, what);
     } else if (machine_take_reply(f->shift.asked, &reply)) {
         world_log("the operator hears from %s", describe(f->shift.asked, reply));
-        const bool was_removed_before = what == ORDER_REMOVE && is_text(reply, "error", "no_such_peer");
+        const bool was_removed_before = what <= ORDER_REMOVE_AGAIN && is_text(reply, "error", "no_such_peer");
         if (json_is_true(json_object_get(reply, "ok")) || was_removed_before) {
             complete(f, what, text_of(reply, "ticket"));
         }

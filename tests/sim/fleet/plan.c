@@ -124,6 +124,19 @@ static void add_long_absence(shift *s, tf_test_random *random, circumstances set
     arrange_long_outage(s, setup);
 }
 
+/* A vehicle is removed after the backup, and its successor is invited after the restore. Of two relays, neither may be
+ * stopped meanwhile: it would not know of the removal, and might start first. */
+static void add_undone_removal(shift *s, circumstances setup)
+{
+    const incident *restore = &s->details[RESTORE];
+    const bool may_miss_it = HAS(setup, TWO_RELAYS) && (s->incidents & (BIT(DEPOT_RESTART) | BIT(STORM))) != 0;
+    if (HAS(s->incidents, RESTORE) && restore->variant % 4 != 0 && !may_miss_it) {
+        s->incidents |= BIT(REMOVE);
+        s->details[REMOVE].from = restore->from + TF_SECOND;
+        s->details[REMOVE].to = restore->to;
+    }
+}
+
 void plan_make(plan *p, uint64_t seed, bool is_month, bool has_readers)
 {
     bool is_spared[SHIFTS_MAX] = {false};
@@ -158,6 +171,9 @@ void plan_make(plan *p, uint64_t seed, bool is_month, bool has_readers)
     }
     if (HAS(p->setup, NO_LIMITS) && fits(PARKED_WEEKS, p->setup) && !is_month) {
         add_long_absence(&p->shifts[1 + tf_test_random_below(&random, SHIFTS - 1)], &random, p->setup);
+    }
+    for (unsigned i = 1; i < p->shift_count; i++) {
+        add_undone_removal(&p->shifts[i], p->setup);
     }
 }
 

@@ -98,7 +98,7 @@ _Static_assert(CIRCUMSTANCE_COUNT <= 64, "a set is one word");
 #define POOR_LINKS (BIT(NARROW) | BIT(CELLULAR) | BIT(SATELLITE))
 #define PARKED (BIT(PARKED_HOURS) | BIT(PARKED_WEEKS))
 #define WRONG_CLOCK (BIT(CLOCK_AHEAD) | BIT(CLOCK_BEHIND) | BIT(DEPOT_CLOCK_AHEAD) | BIT(DEPOT_CLOCK_BEHIND))
-/* A shift has at most one of these. */
+/* A shift has at most one of these, or REMOVE and RESTORE. */
 #define CHANGES_STORE                                                                                                  \
     (BIT(ROLLBACK) | BIT(WIPE) | BIT(REINVITE) | BIT(REPLACE) | BIT(REMOVE) | BIT(CLONE) | BIT(RESTORE) | BIT(NEW_KEY))
 /* On a shared card, a vehicle records video throughout a shift with one of these. */
