@@ -2,6 +2,7 @@
 import os
 import pathlib
 import shlex
+import re
 import signal
 
 import lib
@@ -26,7 +27,7 @@ def with_keeper(config):
     """The manual's changes, so that the keeper passes on private messages too."""
     if "keepers =" not in config:
         config = config.replace("[mesh]\n", "[mesh]\nkeepers = keeper\n")
-    return config.replace("read = {peer}\n", "read = {peer}, keepers\n")
+    return re.sub(r"(?m)^read = (any, )?{peer}$", r"\g<0>, keepers", config)
 
 
 def released_file(site, name):
