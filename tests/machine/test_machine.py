@@ -12,7 +12,7 @@ import lib  # noqa: E402
 import outages  # noqa: E402
 from launch import main  # noqa: E402
 from network import DEPOT_ADDRESSES  # noqa: E402
-from vehicle import CABLE_ADDRESS, booted, running, systemd_run_line, with_keeper  # noqa: E402
+from vehicle import CABLE_ADDRESS, CONFIG, booted, running, systemd_run_line, with_keeper  # noqa: E402
 
 BATCH_BYTES = 100_000  # far more than the pings of an unused uplink
 REPLAYED_CUTS = 15     # of each outage
@@ -146,6 +146,28 @@ def test_suspend_counts_for_expiry_and_loses_nothing(_world):
     assert car.unit("twofold", "MainPID") == pid
     car.run("systemctl restart access-point")  # it has slept with the guest, and does not resume by itself
     wait_for_wifi_alone(car)
+
+
+def test_only_the_users_of_the_group_use_the_service(_world):
+    car = running()
+    car.as_user("twofold pub local up/users pi")
+    car.depot.received("users", "pi")
+    car.run("useradd --create-home guest")
+    as_guest = "runuser -u guest -- env HOME=/home/guest twofold pub local up/users guest 2>&1"
+    car.as_user(car.run(as_guest, lib.REFUSED).partition("run: ")[2])
+    car.run(as_guest)
+    assert car.depot.bodies("users", "guest") == ["pi", "guest"]
+
+
+def test_vehicle_with_a_typo_in_its_file_can_be_reached_after_a_restart(_world):
+    car = running()
+    car.run(f"rm -f /etc/default/twofold; cp {CONFIG} /tmp/good.conf; echo 'max_byte = 1MiB' >>{CONFIG}")
+    try:
+        car.run("systemctl restart twofold")
+        assert "the last good file" in car.as_user("sudo twofold status || true")
+        log_in(car)
+    finally:
+        car.run(f"cp /tmp/good.conf {CONFIG}; systemctl restart twofold")
 
 
 def test_commands_under_sudo_name_the_service(_world):

@@ -106,9 +106,11 @@ class Vehicle(Guest):
         example = self.run("twofold example vehicle")
         config = re.sub(r"(?m)^options = .*", f"options = {UPLINKS}", example).replace("TICKET", self.ticket)
         self.save(CONFIG, config + MQTT)
-        if "TWOFOLD_FALLBACK=yes" in example:  # an earlier release's file asks for it
+        steps = manual.block("enable --now twofold\n")
+        if "TWOFOLD_FALLBACK=yes" in example:  # an earlier release's file asks for it, and its package has no group
             self.save("/etc/default/twofold", "TWOFOLD_FALLBACK=yes\n")
-        self.as_user(manual.block("enable --now twofold\n") + "sudo systemctl restart twofold")
+            steps = re.sub(r".*twofold-clients\n", "", steps)
+        self.as_user(steps + "sudo systemctl restart twofold")
         self.wait_for("twofold pub local up/started yes")
         self.depot.wait_row(state="up", joined=True)
 
