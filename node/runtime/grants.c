@@ -323,12 +323,15 @@ void tf_node_explain_refusal(tf_node *node, const tf_node_id *id, unsigned right
         return;
     }
     const char *groups = find_grouped(node, id)->groups;
-    const char *lines = right == TF_RIGHT_READ ? "read" : "read or write";
-    if (right == TF_RIGHT_WRITE || right == TF_RIGHT_MANAGE) {
-        lines = right == TF_RIGHT_WRITE ? "write" : "manage";
+    const int len = (int)strcspn(groups, ",");
+    char lines[TF_WHY_MAX];
+    if (right == (TF_RIGHT_READ | TF_RIGHT_WRITE)) {
+        (void)tf_why(lines, "read = group:%.*s or write = group:%.*s", len, groups, len, groups);
+    } else {
+        const char *key = right == TF_RIGHT_READ ? "read" : right == TF_RIGHT_WRITE ? "write" : "manage";
+        (void)tf_why(lines, "%s = group:%.*s", key, len, groups);
     }
-    (void)tf_why(remedy, "add %s = group:%.*s to a [channel] section that matches the name, and reload", lines,
-                 (int)strcspn(groups, ","), groups);
+    (void)tf_why(remedy, "add %s to a [channel] section that matches the name, and reload", lines);
     TF_LOG_ABOUT(node, id, TF_LOG_WARN, "no_access_rules", tf_log_bytes("name", channel), tf_log_str("remedy", remedy));
     node->grants->has_explained_refusal = true;
 }
