@@ -30,6 +30,12 @@ def with_keeper(config):
     return re.sub(r"(?m)^read = (any, )?{peer}$", r"\g<0>, keepers", config)
 
 
+def with_local_programs(config):
+    """The printed file for the last release, which has no owners."""
+    config = re.sub(r'(?m)^\[channel ".*"]\n', r"\g<0>read = any\nwrite = any\n", config)
+    return config.replace("accept = owner", "accept = local")
+
+
 def released_file(site, name):
     releases.unpack(site.world, releases.ARCHIVES["0_8"], "deploy/examples")
     text = pathlib.Path(site.world.path(f"examples/{name}.conf")).read_text("utf-8")
@@ -325,7 +331,7 @@ def test_keeper_holds_messages_between_members_of_the_last_release(site):
 @on_site()
 def test_writer_does_not_rely_on_a_keeper_of_the_last_release(site):
     ann, bob, keeper = start_released(site, "keeper")
-    keeper.reload(with_keeper(site.keeper_file()))
+    keeper.reload(with_local_programs(with_keeper(site.keeper_file())))
     stop(bob)
     hand_over(ann, MESSAGES, "waits")
     stop(keeper)
@@ -338,6 +344,7 @@ def test_writer_does_not_rely_on_a_keeper_of_the_last_release(site):
 def test_key_that_left_before_the_upgrade_holds_nothing(site):
     ann, bob = Member(site, "ann"), Member(site, "bob")
     ann.binary, ann.clock = releases.binary(site.world), ann.control_clock()
+    ann.config = with_local_programs(ann.config)
     write(ann.start(), MESSAGES, "earlier")
     check_has(bob.start(), MESSAGES, "earlier")
     stop(bob)

@@ -113,9 +113,10 @@ def test_o16_forbidden_names_right_and_section(world):
     world.pub(relay.uri, "audit/a", "x").succeeds()
     stop(relay)
     relay = start(world, '[channel "audit/*"]\nread = any\n')
-    for program in (world.pub(relay.uri, "audit/a", "x"), world.pub(relay.uri, "audit/new", "x"),
-                    channel(world, relay, "delete", "audit/a"), channel(world, relay, "forget-keys", "audit/a")):
+    for program in world.pub(relay.uri, "audit/a", "x"), world.pub(relay.uri, "audit/new", "x"):
         assert 'no write right in [channel "audit/*"]' in program.ends(lib.REFUSED)[1]
+    for program in channel(world, relay, "delete", "audit/a"), channel(world, relay, "forget-keys", "audit/a"):
+        assert 'no manage right in [channel "audit/*"]' in program.ends(lib.REFUSED)[1]
     assert "no [channel] section matches" in world.sub(relay.uri, "other").ends(lib.REFUSED)[1]
     relay.err.wait_match("event=forbidden .*write right.* name=audit/a")
 
