@@ -245,10 +245,12 @@ class Fleet:
         lib.until(lambda: sorted(row["name"] for row in self.depot.status()["fleet"]["refused"]),
                   lambda names: names == ["stolen", "van"])
 
-    def resume(self):
+    def resume(self, is_held=False):
         depot, vehicle = self.depot, self.vehicle
         self.start_broker()
         depot.start()
+        if is_held:
+            depot.command("peer", "resume").succeeds()
         vehicle.start()
         vehicle.send("gps", "5")
         receive(session(depot, "backend"), "cars/car1/gps", "3", "4", "5")

@@ -237,10 +237,12 @@ class Outage:
         assert self.broker.bodies() == ["2", "3", "last"], self.broker.bodies()
         assert self.broker.taken[0].properties == {"content_type": "text/plain"}
 
-    def resume(self) -> None:
+    def resume(self, is_held: bool = False) -> None:
         self.broker.judge = deny_one_topic  # a bridge retries as soon as it starts
         self.broker.taken.clear()
         self.depot.start()
+        if is_held:
+            self.depot.command("peer", "resume").succeeds()
         self.check_set_aside()
         self.check_fleet_table()
         self.check_positions()
