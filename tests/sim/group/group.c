@@ -71,7 +71,7 @@ static json_t *command(group *g, const char *request)
 void group_remove(member *m)
 {
     char request[REQUEST_LEN];
-    FORMAT(request, "POST /api/v1/enrolled/remove?name=m%u", m->name);
+    FORMAT(request, "POST /api/v1/enrolled/remove?name=m%u&keep_ticket=yes", m->name);
     m->is_removed = true;
     json_decref(command(m->group, request));
 }
