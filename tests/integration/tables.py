@@ -18,10 +18,10 @@ def fill(world, data="relay"):
 
 def check(world, relay, data):
     """The relay has the state that `fill` has left."""
-    world.pub(relay.uri, "c", "still known", key="kept").succeeds()
+    world.twofold("ping", "-i", world.key("kept"), relay.uri, "-n", "1").ends(lib.OK)
     listed = world.twofold("peer", "ls", "--data", data).succeeds()
     assert b"kept" in listed and b"cars" in listed and b"gone" not in listed, listed
-    world.pub(relay.uri, "c", "removed", key="gone").ends(lib.REFUSED)
+    world.twofold("ping", "-i", world.key("gone"), relay.uri, "-n", "1").ends(lib.REFUSED)
 
 
 def index_version(world, data):

@@ -132,7 +132,7 @@ static void repeat_groups(tf_rollback *r, const tf_registry_peer *copied)
     const tf_rows *rows = stored_rows(r);
     tf_registry_peer stored;
     const bool is_enrolled = tf_registry_find_peer(rows, &copied->key, &stored);
-    if (!is_enrolled && !(tf_registry_find_removed(rows, tf_slice_str(copied->name), &stored) &&
+    if (!is_enrolled && !(tf_registry_find_removed(rows, TF_TEXT_IN(copied->name), &stored) &&
                           tf_node_id_eq(&stored.key, &copied->key))) {
         return;
     }
