@@ -31,7 +31,7 @@ def refusal(action):
 
 
 def rights(world, writer):
-    return reloading.keys(world, "pub", "sub") + f'[channel "*"]\nread = any\nwrite = {writer}\n'
+    return reloading.keys(world, "pub", "sub") + f'[channel "*"]\nread = any\nwrite = {writer}\nmanage = {writer}\n'
 
 
 def test_spool_of_c_is_sent_by_python_and_by_pub(world):
