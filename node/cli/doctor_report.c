@@ -1,6 +1,7 @@
 /* The findings of doctor, with their stable ids and their remedies, as text and JSON. */
 #include <stdarg.h>
 
+#include "node/base/wire_reasons.h"
 #include "node/cli/doctor.h"
 #include "node/cli/report.h"
 #include "paths/egress.h"
@@ -105,11 +106,12 @@ void tf_doctor_report(tf_doctor *d, tf_finding finding, const char *uplink, cons
     d->errors += kind->level == ERROR;
     d->warnings += kind->level == WARNING;
     d->refused = d->refused || finding == TF_FINDING_WRONG_KEY || finding == TF_FINDING_NOT_AUTHORIZED;
+    const char *remedy = strstr(text, TF_REASON_NO_OWNER) != NULL ? "Do what the relay's answer says." : kind->remedy;
     json_t *report = TF_REPORT(tf_field_str("type", "finding"), tf_field_str("level", level_names[kind->level]),
                                tf_field_str("check", kind->check), tf_field_str("id", kind->id),
                                tf_field_bytes("target", tf_slice_str(d->target)),
                                tf_field_if(uplink[0] != '\0', tf_field_bytes("uplink", tf_slice_str(uplink))),
-                               tf_field_bytes("text", tf_slice_str(text)), tf_field_str("remedy", kind->remedy));
+                               tf_field_bytes("text", tf_slice_str(text)), tf_field_str("remedy", remedy));
     tf_report_print(stdout, report, d->options.json,
                     "{level:-8} {check:-9} [uplink?{uplink}: ]{text}\n[remedy?         remedy:   {remedy}\n]");
     d->abort_code = tf_out_finish("doctor", TF_EXIT_OK);

@@ -236,7 +236,8 @@ const tf_help_page tf_help_pages[] = {
         .subcommand = "resume",
         .synopsis = "[-c FILE | --data DIR]",
         .summary = "admit the enrolled peers that wait after a restore",
-        .text = "First repeat each `peer rm`, `peer set` and `peer revoke` since the backup.\n" NAMES_THE_RELAY,
+        .text = "First repeat each `peer rm`, `peer set` and `invite --replace` since the backup, and revoke the\n"
+                "tickets that were closed or used since.\n" NAMES_THE_RELAY,
         .options = RELAY_OPTIONS,
         .example = "twofold peer resume\n",
     },

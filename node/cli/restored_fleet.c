@@ -8,8 +8,8 @@
 
 #define LATER_PEERS "peers that enrolled after the backup may need `twofold invite NAME --key NODE_ID`"
 #define HELD                                                                                                           \
-    "enrolled peers and tickets will wait; start the relay, repeat each later `peer rm` and `peer set`, then run "     \
-    "`twofold peer resume`; "
+    "enrolled peers and tickets will wait; start the relay, repeat each later `peer rm`, `peer set` and "              \
+    "`invite --replace`, then run `twofold peer resume`; "
 
 /* Reads the block at the table's position, or skips the gap there. */
 static tf_err read_block(tf_table *table, tf_db *db, const tf_store_channel *channel)

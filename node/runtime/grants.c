@@ -10,6 +10,7 @@
 #include "node/runtime/connection.h"
 #include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
+#include "node/sys/socket_owner.h"
 
 #define RIGHTS_CHANGED "the rights of this key have changed"
 
@@ -392,11 +393,22 @@ static void close_unauthorized(tf_connection *c, const char *cause)
     tf_connection_close(c, TF_CLOSE_REFUSED, reason);
 }
 
+/* Its user may have left the group. Its next handshake then gets the refusal. */
+static bool is_no_owner_any_more(const tf_connection *c)
+{
+    char why[TF_WHY_MAX];
+    const tf_leg *leg = c->standing == TF_STANDING_OWNER && tf_os->is_real ? c->legs : NULL;
+    while (leg != NULL && leg->stream == NULL) {
+        leg = leg->next;
+    }
+    return leg != NULL && !tf_socket_is_of_owner(tf_stream_local(leg->stream), tf_stream_remote(leg->stream), why);
+}
+
 static void review_session(tf_connection *c, bool is_key_changed, const char *cause)
 {
     tf_node *node = c->node;
     const tf_standing standing = tf_node_standing(node, &c->peer_id, c->is_local);
-    bool must_restart = !may_become(c->standing, standing);
+    bool must_restart = !may_become(c->standing, standing) || is_no_owner_any_more(c);
     const bool loses_circuits = must_restart && !is_limited(c);
     if (is_key_changed || standing != c->standing) {
         c->standing = must_restart ? c->standing : standing;

@@ -214,21 +214,37 @@ def test_directory_of_the_last_release_holds_unless_this_release_has_run_in_it(w
     assert site.first.names() == []
 
 
-def test_empty_copy_holds_nobody_and_a_damaged_one_everybody(world):
-    site, other = Site(world), Depot(world, "other", DISK)
+@on_both_stores
+def new_server_that_has_started_once_holds_everybody(world, site):
+    site.add("bob")
+    site.back_up()
+    site.peer("rm", "bob")
+    site.first.relay.kill()
+    if site.server:
+        site.server.sql("DROP SCHEMA twofold CASCADE")
+    site.first = Depot(world, "new", site.first.config[:site.first.config.index("[channel")])
+    site.depots = [site.first]
+    site.add("operator")
+    site.restore()
+    site.first.start()
+    site.check_held("bob")
+
+
+def test_copy_without_removals_holds_nobody_and_a_damaged_one_everybody(world):
+    site = Site(world)
+    depot = site.first
     site.add("bob")
     site.back_up()
     assert "registry-copy" not in os.listdir(world.path("backup"))
-    site.depots, site.first = [other], other
     assert RESUME not in site.restore()
-    start(other)
+    start(depot)
     site.dial("bob").ends(OK)
 
-    other.relay.kill()
-    copy = pathlib.Path(other.admin.data, "registry-copy")
+    depot.relay.kill()
+    copy = pathlib.Path(depot.admin.data, "registry-copy")
     copy.write_bytes(copy.read_bytes().replace(b"bob", b"rob"))
     assert RESUME in site.restore()
-    other.start()
+    depot.start()
     site.check_held("bob")
 
 

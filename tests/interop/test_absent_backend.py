@@ -246,7 +246,8 @@ def test_topics_that_are_meant_to_be_local_cause_no_warning(world):
     good = car.text
     for wrong, channel, if_local in (
             (good.replace('"#"', '"+/x"'), "mqtt", '[topic "#"]\nchannel = mqtt\n'),
-            (good.replace("= up/data", "= upp/data"), "upp/data", '[channel "upp/data"]\nmax_age = 1d\n')):
+            (good.replace("= up/data", "= upp/data"), "upp/data",
+             '[channel "upp/data"]\nread = any\nwrite = any\nmax_age = 1d\n')):
         reload(car, wrong)
         car.upload("gps", ["local"])
         fleet.wait_row("car1", warnings=["mqtt_stranded"])
@@ -456,6 +457,7 @@ def test_full_vehicle_that_has_never_connected_keeps_its_data_for_weeks(world):
         plain, clock = dict(world.env), machine.control(world)
         car = Node(world, "disk/car1", "mqtt-vehicle")
         car.text = car.text.replace("TICKET", ticket) + '[channel "up/data"]\nmax_count = 5000\npriority = low\n'
+        car.text += "read = any\nwrite = any\n"
         car.start().upload("alarm/door", numbers(5))
         car.upload("gps", numbers(20))
         clock.passed_s += 16 * machine.DAY

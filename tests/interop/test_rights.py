@@ -36,7 +36,7 @@ mqtt-depot    settings    -     -    -      -     r   rm  .     -       .     . 
 group-relay   c           -     -    -      -     .   m   .     -       .     .      .
 vehicle       cmd         rwm   rwm  rwm    -     .   .   rwm   -       .     rw     rw
 mqtt-vehicle  up/data     rwm   rwm  rwm    -     rw  rw  rw    -       rw    rw     rw
-mqtt-vehicle  maps        rwm   rwm  rwm    -     .   .   .     -       .     .      .
+mqtt-vehicle  maps        rwm   rwm  rwm    -     r   r   r     -       r     r      r
 member        inbox/ann   rwm   rwm  rwm    -     .   .   .     -       .     .      .
 robot         api/door    rwm   rwm  rwm    -     .   .   .     -       .     .      .
 keeper        private/a/b rwm   rwm  rwm    -     .   .   .     -       .     .      .
@@ -225,6 +225,8 @@ def test_refusal_names_the_user_and_the_command_that_admits_it(world):
         "accept = owner refuses eve; run: sudo addgroup ann-clients; sudo adduser eve ann-clients\n")
     machine.write("group", CLIENTS)
     assert publish("eve").ends(lib.REFUSED)[1].endswith("refuses eve; run: sudo adduser eve ann-clients\n")
+    diagnosis = machine.run("eve", "doctor", machine.uri).ends(lib.REFUSED)[0].decode()
+    assert "sudo adduser eve" in diagnosis and "--accept" not in diagnosis, diagnosis
     machine.relay.err.wait_match("event=user_refused .*refuses eve")
     assert "refuses the user 61005; admit its key with: twofold invite" in publish("unnamed").ends(lib.REFUSED)[1]
     publish("staff").succeeds()  # ann-clients is its primary group
@@ -281,6 +283,33 @@ def test_change_to_accept_owner_ends_only_the_sessions_of_other_users(world):
     subs["bob"].out.wait_for("after")
     out, err = subs["eve"].ends(lib.REFUSED)
     assert out == b"before\n" and "refuses eve" in err, err
+
+
+def test_reload_ends_the_session_of_a_user_who_has_left_the_group(world):
+    machine = Machine(world).start(OWNER)
+    machine.run("ann", "pub", machine.uri, "c", "before").succeeds()
+    subs = {user: machine.run(user, "sub", machine.uri, "c", "--from", "first") for user in ("bob", "staff")}
+    for sub in subs.values():
+        sub.out.wait_for("before")
+    machine.write("group", CLIENTS.replace("bob", ""))
+    machine.reload(OWNER)
+    machine.run("ann", "pub", machine.uri, "c", "after").succeeds()
+    subs["staff"].out.wait_for("after")
+    assert subs["bob"].ends(lib.REFUSED)[0] == b"before\n"
+    machine.stop()
+    assert machine.relay.err.text().count("event=session_started") == 4  # the other subscriber has kept its session
+
+
+def test_section_that_would_discard_the_publishes_of_devices_is_an_error(world):
+    world.relay()
+    ticket = world.twofold("invite", "--data", "relay").ends(lib.OK)[0].decode().strip()
+    printed = example(world, "mqtt-vehicle").replace("TICKET", ticket) + "[node]\nname = car\n"
+    limited = printed + '[channel "up/data"]\nmax_age = 90d\n'
+    rows = [(printed, lib.OK), (limited + "read = any\nwrite = any\n", lib.OK), (limited + "write = none\n", lib.OK),
+            (limited, lib.BAD_CONFIG, 'would discard what MQTT clients publish to "up/data"'),
+            (printed + '[channel "a"]\nread = none, any\n', lib.BAD_CONFIG, "must be the only entry")]
+    lib.check_rows(world, [(("check", "-c", world.write(f"{number}.conf", text)), *outcome)
+                           for number, (text, *outcome) in enumerate(rows)])
 
 
 def test_removed_key_of_another_user_does_not_become_an_owner(world):

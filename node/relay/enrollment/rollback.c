@@ -197,15 +197,16 @@ static bool take_next_row(tf_rollback *r)
 static void save(tf_rollback *r)
 {
     char why[TF_WHY_MAX];
-    const bool is_held =
-        r->mark.epoch != 0 ? tf_registry_is_held(stored_rows(r)) : tf_registry_copy_state(r->copy).is_held;
-    const bool has_failed =
-        tf_registry_copy_save(r->copy, (tf_copy_state){r->mark.epoch, r->mark.seq, is_held}, why) != TF_OK;
-    if (has_failed && !r->has_save_failed && r->mark.epoch != 0) {
+    if (r->mark.epoch == 0) { /* there is no registry */
+        return;
+    }
+    const tf_copy_state state = {r->mark.epoch, r->mark.seq, tf_registry_is_held(stored_rows(r))};
+    const bool has_failed = tf_registry_copy_save(r->copy, state, why) != TF_OK;
+    if (has_failed && !r->has_save_failed) {
         TF_LOG(r->host->log, TF_LOG_WARN, "registry_not_copied", NULL, tf_log_str("reason", why),
                tf_log_str("hint", "until this succeeds, a restore needs `twofold peer resume`"));
     }
-    r->has_save_failed = has_failed && r->mark.epoch != 0;
+    r->has_save_failed = has_failed;
     tf_timer_set(&r->retry, r->has_save_failed ? tf_edge_now() + SAVE_RETRY : TF_NEVER);
 }
 
@@ -253,9 +254,23 @@ static void proceed(tf_rollback *r)
     }
 }
 
+/* A copy that has followed this registry knows each of its peers. A new server may have that of another. */
+static bool is_copy_of(const tf_registry_copy *copy, const tf_rows *restored)
+{
+    const tf_rows *rows = tf_registry_copy_rows(copy);
+    tf_registry_peer peer;
+    tf_registry_peer copied;
+    for (const tf_row *at = NULL; tf_registry_next_peer(restored, &at, &peer);) {
+        if (!tf_registry_find_peer(rows, &peer.key, &copied) && !tf_registry_find_former(rows, &peer.key, &copied)) {
+            return false;
+        }
+    }
+    return tf_registry_copy_is_complete(copy);
+}
+
 static bool needs_hold(const tf_registry_copy *copy, const tf_rows *restored, bool is_restored)
 {
-    const bool has_gaps = (is_restored && !tf_registry_copy_is_complete(copy)) || tf_registry_copy_state(copy).is_held;
+    const bool has_gaps = (is_restored && !is_copy_of(copy, restored)) || tf_registry_copy_state(copy).is_held;
     tf_registry_invitation open;
     return has_gaps && (tf_registry_peer_count(restored) > 0 ||
                         tf_registry_next_invitation(restored, 0, &(const tf_row *){NULL}, &open));
