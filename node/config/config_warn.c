@@ -54,7 +54,8 @@ void tf_config_check_path(config_parser *p, const char *path, bool quoted)
 
 static bool has_peer(const char *pattern)
 {
-    return pattern[tf_rule_pattern_find_peer(tf_slice_str(pattern))] != '\0';
+    const tf_slice text = tf_slice_str(pattern);
+    return tf_rule_pattern_find_peer(text) < text.len;
 }
 
 /* A name that matches the pattern, with `width` characters for each "*" and one more for {peer}. Only a wildcard
@@ -100,12 +101,12 @@ bool tf_config_covers(const char *outer, const char *inner)
  * who write it. */
 static bool covers_for_peers(const char *outer, const char *inner)
 {
-    char text[SAMPLES * TF_CHANNEL_NAME_MAX];
+    char text[SAMPLES * TF_CHANNEL_NAME_MAX] = "";
     const size_t at = tf_rule_pattern_find_peer(tf_slice_str(outer));
     bool all = has_peer(outer) && strcmp(inner, "*") != 0;
     for (size_t width = 0; all && width < SAMPLES; width++) {
         const tf_slice sample = sample_of(inner, width, text);
-        const bool lacks_name = width == 0 && (sample.len == at || (sample.len > at && text[at] == '/'));
+        const bool lacks_name = width == 0 && (sample.len == at || (sample.len > at && sample.data[at] == '/'));
         all = lacks_name || can_match(outer, sample);
     }
     return all;
