@@ -184,7 +184,8 @@ class Fleet:
         self.client("enroll", tickets["used"], "--as", "depot").ends(lib.OK)
         self.client("remote", "add", "tuned", "depot?keepalive=20s&compress=yes").succeeds()
         self.enroll(tickets["shared"], "gone", "--name", "stolen").ends(lib.OK)
-        self.depot.command("peer", "rm", "stolen", "--keep-ticket").ends(lib.OK)
+        keep_ticket = ("--keep-ticket",) if self.depot.binary == lib.TWOFOLD else ()  # 0.8 always keeps it
+        self.depot.command("peer", "rm", "stolen", *keep_ticket).ends(lib.OK)
         self.enroll(tickets["shared"], "old", "--name", "van").ends(lib.OK)
         self.enroll(self.invite("van", "--replace"), "new").ends(lib.OK)
         self.depot.command("peer", "revoke", tickets["revoked"]).ends(lib.OK)
