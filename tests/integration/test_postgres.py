@@ -97,7 +97,7 @@ def test_deletion_reaches_every_relay_and_frees_the_rows(world, start):
 @with_servers
 def test_retention_trims_by_count_size_and_age_and_forgets_keys(world, start):
     server = start()
-    rights = "read = any\nwrite = any\n"
+    rights = "read = any\nwrite = any\nmanage = any\n"
     config = world.write("keep.conf", f'[channel "count"]\n{rights}max_count = 100\n[channel "size"]\n{rights}'
                                       f'max_bytes = 100kB\n[channel "age"]\n{rights}max_age = 1d\ndedup_age = 2d\n')
     a, b = relays(world, server.url, 2, "-c", config)
