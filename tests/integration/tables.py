@@ -19,9 +19,11 @@ def fill(world, data="relay"):
 def check(world, relay, data):
     """The relay has the state that `fill` has left."""
     world.twofold("ping", "-i", world.key("kept"), relay.uri, "-n", "1").ends(lib.OK)
+    refusal = world.pub(relay.uri, "c", "still in cars", key="kept").ends(lib.REFUSED)[1]
+    assert "a key with an access group has no rights" in refusal, refusal
     listed = world.twofold("peer", "ls", "--data", data).succeeds()
     assert b"kept" in listed and b"cars" in listed and b"gone" not in listed, listed
-    world.twofold("ping", "-i", world.key("gone"), relay.uri, "-n", "1").ends(lib.REFUSED)
+    assert "refused by" in world.pub(relay.uri, "c", "removed", key="gone").ends(lib.REFUSED)[1]
 
 
 def index_version(world, data):
