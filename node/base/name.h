@@ -13,8 +13,10 @@ bool tf_cursor_name_is_valid(tf_slice name);
 bool tf_channel_name_is_valid(tf_slice name);
 /* The channel of a table (node/hub/hub_table.h): '$' and a channel name. No client can name it. */
 bool tf_table_name_is_valid(tf_slice name);
-/* The names of bridges to brokers (node/mqtt/bridge/names.h). A store can do without it. */
+/* The names of bridges to brokers (node/mqtt/bridge/names.h). With a slash and such a name, that bridge's QoS 2 exchanges
+ * (journal.h). A store can do without these tables. */
 #define TF_BROKERS_TABLE "$brokers"
+#define TF_EXCHANGES_TABLES TF_BROKERS_TABLE "/"
 /* Two hexadecimal digits and this suffix name a channel of pattern cursors (node/hub/pattern_cursor.h). To a store,
  * it is an empty archive. */
 #define TF_PATTERN_SHARD_SUFFIX "~patterns~archive.0"

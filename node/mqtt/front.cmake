@@ -33,11 +33,13 @@ tf_library(tf_mqtt
         mqtt/bridge/echoes.c
         mqtt/bridge/front.c
         mqtt/bridge/intake.c
+        mqtt/bridge/journal.c
         mqtt/bridge/lease.c
         mqtt/bridge/ledger.c
         mqtt/bridge/names.c
         mqtt/bridge/origin.c
         mqtt/bridge/outflow.c
+        mqtt/bridge/outflow_exchanges.c
         mqtt/bridge/outflow_refusal.c
         mqtt/bridge/pace.c
         mqtt/bridge/problem.c

@@ -197,6 +197,10 @@ class Site:
         self.relay.configure(self.config(name))
         self.start_relay()
 
+    def crash_relay(self) -> None:
+        self.relay.kill()
+        self.start_relay()
+
     def rename(self) -> None:
         self.relay.reload(self.config("renamed"))
 
@@ -345,14 +349,13 @@ def relay_restarts_while_a_topic_waits_and_drains(site: Site) -> None:
     interrupt_retry(site, site.restart_relay)
 
 
-def relay_is_killed_while_a_topic_waits_and_drains(site: Site) -> None:
-    """A crash may repeat a message of QoS 2."""
-    def crash() -> None:
-        site.relay.kill()
-        site.start_relay()
+def relay_is_killed_during_a_backlog(site: Site) -> None:
+    for _ in range(3):
+        interrupt_backlog(site, site.crash_relay)
 
-    site.may_repeat = (1, 2)
-    interrupt_retry(site, crash)
+
+def relay_is_killed_while_a_topic_waits_and_drains(site: Site) -> None:
+    interrupt_retry(site, site.crash_relay)
 
 
 def broker_restarts_during_a_backlog(site: Site) -> None:
@@ -418,6 +421,7 @@ QUICK_EVENTS: dict[Callable[[Site], None], dict[str, Any]] = {
     right_returns_while_its_topic_keeps_sending: {},
     message_above_message_size_limit_holds_up_nothing: {"broker": "message_size_limit 1000\n"},
     section_is_renamed_while_a_topic_waits: {},
+    relay_is_killed_during_a_backlog: SLOW,
 }
 LONG_EVENTS: dict[Callable[[Site], None], dict[str, Any]] = {
     rights_change_with_messages_in_flight: SLOW,

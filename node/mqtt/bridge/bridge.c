@@ -6,6 +6,7 @@
 #include "node/hub/hub_time.h"
 #include "node/mqtt/bridge/aside.h"
 #include "node/mqtt/bridge/echoes.h"
+#include "node/mqtt/bridge/journal.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/pull.h"
 #include "node/mqtt/bridge/push.h"
@@ -36,6 +37,7 @@ struct tf_mqtt_bridge {
     tf_mqtt_bridge_context context;
     tf_mqtt_ledger *ledger;
     tf_mqtt_outflow *outflow;
+    tf_mqtt_journal *journal;
     tf_mqtt_protocol *protocol;
     tf_mqtt_push *push;
     tf_mqtt_pull *pull;
@@ -70,7 +72,7 @@ struct tf_mqtt_bridge {
 static void on_write(void *ctx, tf_slice bytes)
 {
     const tf_mqtt_bridge *bridge = ctx;
-    tf_mqtt_socket_write(bridge->socket, bytes);
+    tf_mqtt_socket_write(bridge->socket, bytes, tf_mqtt_journal_is_behind(bridge->journal));
 }
 
 static bool is_echo(tf_mqtt_bridge *bridge, const tf_mqtt_packet *publish)
@@ -243,13 +245,14 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
                                           .ctx = bridge};
         config.filters = tf_mqtt_ledger_filters(bridge->ledger, &config.filter_count);
         bridge->protocol = tf_mqtt_protocol_new(&config);
+        bridge->journal = tf_mqtt_journal_new(&bridge->context, bridge->outflow);
         bridge->push = tf_mqtt_push_new(&bridge->context, bridge->outflow, bridge->ledger);
         bridge->pull = tf_mqtt_pull_new(&bridge->context, bridge->ledger);
         bridge->aside = tf_mqtt_aside_new(&bridge->context, bridge->outflow);
         bridge->resend = tf_mqtt_resend_new(&bridge->context, bridge->outflow);
     }
     if (bridge->protocol == NULL || bridge->push == NULL || bridge->pull == NULL || bridge->aside == NULL ||
-        bridge->resend == NULL) {
+        bridge->resend == NULL || bridge->journal == NULL) {
         tf_mqtt_bridge_free(bridge);
         return NULL;
     }
@@ -274,6 +277,7 @@ void tf_mqtt_bridge_free(tf_mqtt_bridge *bridge)
         }
     }
     tf_mqtt_socket_free(bridge->socket);
+    tf_mqtt_journal_free(bridge->journal);
     tf_mqtt_resend_free(bridge->resend);
     tf_mqtt_aside_free(bridge->aside);
     tf_mqtt_pull_free(bridge->pull);
@@ -434,9 +438,22 @@ static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
     return has_sent;
 }
 
+/* Each save covers the output that is held when it starts. */
+static void save_exchanges(tf_mqtt_bridge *bridge)
+{
+    if (tf_mqtt_journal_is_busy(bridge->journal)) {
+        return;
+    }
+    tf_mqtt_journal_save(bridge->journal);
+    if (tf_mqtt_socket_release(bridge->socket, !tf_mqtt_journal_is_behind(bridge->journal))) {
+        tf_mqtt_socket_flush(bridge->socket, bridge->needed > 0);
+    }
+}
+
 static void dial(tf_mqtt_bridge *bridge, tf_time now)
 {
-    if (now < bridge->read_by && tf_mqtt_values_are_behind(&bridge->context)) {
+    if (!tf_mqtt_journal_is_loaded(bridge->journal) ||
+        (now < bridge->read_by && tf_mqtt_values_are_behind(&bridge->context))) {
         bridge->dial_at = now + READ_POLL;
         return;
     }
@@ -558,6 +575,7 @@ bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
     if (bridge->is_open) {
         has_worked = transmit(bridge, now) || has_worked;
         has_worked = run_push(bridge, now, deadline) || has_worked;
+        save_exchanges(bridge);
         if (tf_mqtt_outflow_waiting_since(bridge->outflow) != TF_NEVER) {
             tf_mqtt_socket_expect_more(bridge->socket);
         }

@@ -32,7 +32,7 @@ void tf_mqtt_bridge_set_routes(tf_mqtt_bridge *bridge, const tf_mqtt_routes *rou
 /* Call it after each run of the hub. It lowers *deadline to its next one. True: run the hub again. */
 bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline);
 /* Waits a few seconds at most for the answers that are due, and disconnects. During a QoS 2 exchange it waits up
- * to `qos2_limit`, because the next bridge repeats each unfinished exchange. */
+ * to `qos2_limit`, because the next bridge may store a pulled message again. */
 void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, tf_time qos2_limit, bool unsubscribes);
 bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge);
 

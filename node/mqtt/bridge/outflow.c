@@ -74,16 +74,16 @@ static void release_id(tf_mqtt_outflow *outflow, flight *f)
     f->is_released = false;
 }
 
-/* The ids in flight ascend with their messages, because a start after a crash releases them all in that order. Messages
+/* The ids in flight ascend with their messages, because a start after a crash releases them in that order. Messages
  * that wait behind a refused one do not count, since they keep their ids until that one has had an id. 0: none. */
 static uint16_t free_qos2_id(const tf_mqtt_outflow *outflow)
 {
     uint16_t lowest = 0;
     for (uint16_t id = TF_MQTT_OUTFLOW_QOS2_IDS; id > 0; id--) {
         const flight *holder = outflow->by_id[id];
-        if (holder == NULL) {
+        if (!tf_mqtt_outflow_holds_id(outflow, id)) {
             lowest = id;
-        } else if (holder->place == TF_MQTT_SENT) {
+        } else if (holder != NULL && holder->place == TF_MQTT_SENT) {
             break;
         }
     }
@@ -107,6 +107,7 @@ static bool take_id(tf_mqtt_outflow *outflow, flight *f)
     if (f->id == 0) {
         f->id = f->qos == 2 ? free_qos2_id(outflow) : free_qos1_id(outflow);
         outflow->by_id[f->id] = f->id != 0 ? f : NULL;
+        outflow->counts.qos2_steps += f->qos == 2 && f->id != 0;
     }
     return f->id != 0;
 }
@@ -398,11 +399,13 @@ void tf_mqtt_outflow_connect(tf_mqtt_outflow *outflow, const tf_mqtt_terms *term
     outflow->terms = *terms;
     outflow->window = 2 * WINDOW_LEAST;
     outflow->has_just_refused = false;
+    tf_mqtt_exchanges_connect(outflow);
     for (unsigned id = 1; id <= TF_MQTT_OUTFLOW_IDS; id++) {
         flight *f = outflow->by_id[id];
         if (f == NULL || (terms->has_session && f->qos <= terms->max_qos)) {
             continue;
         }
+        outflow->counts.qos2_steps += f->qos == 2;
         if (f->is_dropped) {
             const tf_mqtt_queue *queue = f->queue;
             finish(outflow, f);
@@ -505,6 +508,10 @@ static flight *choose(tf_mqtt_outflow *outflow, tf_time now)
 {
     flight *best = NULL;
     uint64_t lowest = UINT64_MAX;
+    tf_mqtt_exchanges_claim(outflow, now);
+    if (outflow->exchanges.needs_sweep) {
+        return NULL;
+    }
     for (tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
         flight *f = candidate_of(outflow, queue, now);
         if (f == NULL) {
@@ -565,7 +572,9 @@ static bool may_send(const tf_mqtt_outflow *outflow, const flight *f, tf_time no
         return false;
     }
     size_t window = f->queue->priority == TF_PRIORITY_HIGH ? 2 * outflow->window : outflow->window;
-    return bytes_in_flight(outflow) < window && (f->qos == 0 || outflow->wire_count < outflow->terms.max_in_flight);
+    /* The broker may count inherited exchanges, but their messages may also be behind this one. */
+    const size_t open = outflow->wire_count + (first != NULL && f->id == 0 ? outflow->exchanges.reserved_count : 0);
+    return bytes_in_flight(outflow) < window && (f->qos == 0 || open < outflow->terms.max_in_flight);
 }
 
 static void choose_qos(const tf_mqtt_outflow *outflow, flight *f)
@@ -656,6 +665,9 @@ static void take_acceptance(tf_mqtt_outflow *outflow, flight *f, tf_time now)
     end_stall(f);
     tf_mqtt_refusal_note_accepted(outflow, f, now);
     count_delivery(outflow, f);
+    if (f->qos == 2) {
+        tf_mqtt_exchanges_note_completed(outflow, f);
+    }
     for (flight *later = tf_mqtt_flight_next(&queue->ahead, NULL), *next = NULL; later != NULL; later = next) {
         next = tf_mqtt_flight_next(&queue->ahead, later);
         if (later->order > f->order && later->sent_as < f->sent_as &&
@@ -749,6 +761,11 @@ bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms
 {
     free_spent(outflow);
     for (flight *f; now >= outflow->pace.next_at && (f = choose(outflow, now)) != NULL;) {
+        if (tf_mqtt_exchanges_take_received(outflow, f)) {
+            f->qos = 2;
+            take_acceptance(outflow, f, now);
+            continue;
+        }
         if (!f->is_released && f->message.expires_ms != 0 && f->message.expires_ms <= wall_ms) {
             expire(outflow, f);
             continue;
@@ -836,6 +853,7 @@ bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt
     }
     if (packet->type == TF_MQTT_PUBREC) {
         f->is_released = true;
+        outflow->counts.qos2_steps++;
         return true;
     }
     take_acceptance(outflow, f, now);
@@ -846,6 +864,9 @@ tf_time tf_mqtt_outflow_deadline(const tf_mqtt_outflow *outflow, tf_time now)
 {
     tf_time due = tf_time_max(outflow->pace.next_at, ramp_of(outflow));
     tf_time deadline = outflow->waiting_bytes > 0 && due > now ? due : TF_NEVER;
+    if (outflow->exchanges.inherited_count > 0 && outflow->exchanges.claim_by > now) {
+        deadline = tf_time_min(deadline, outflow->exchanges.claim_by);
+    }
     for (const tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
         if (queue->retry_at > now) {
             deadline = tf_time_min(deadline, queue->retry_at);

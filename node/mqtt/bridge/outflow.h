@@ -10,6 +10,8 @@
 
 #define TF_MQTT_OUTFLOW_QOS2_IDS 64u /* QoS 2 uses the ids from 1 to this */
 #define TF_MQTT_OUTFLOW_IDS 1024u
+#define TF_MQTT_EXCHANGES_SAVED 118u
+#define TF_MQTT_EXCHANGES_LISTED (TF_MQTT_EXCHANGES_SAVED + 2 * TF_MQTT_OUTFLOW_QOS2_IDS)
 #define TF_MQTT_DETAIL_MAX 80u
 
 typedef struct tf_mqtt_outflow tf_mqtt_outflow;
@@ -82,12 +84,26 @@ typedef struct tf_mqtt_outflow_config {
     void *ctx;
 } tf_mqtt_outflow_config;
 
+/* A QoS 2 message, by the low bits of its numbers, and how far it has come. */
+typedef struct tf_mqtt_exchange {
+    uint32_t channel;
+    uint32_t epoch;
+    uint32_t seq;
+    uint8_t id; /* under which the broker may hold it; 0: the broker has received it */
+} tf_mqtt_exchange;
+
+static inline bool tf_mqtt_exchange_is_before(const tf_mqtt_exchange *exchange, uint64_t seq)
+{
+    return exchange->seq - (uint32_t)seq > UINT32_MAX / 2;
+}
+
 /* Of messages, since the start. */
 typedef struct tf_mqtt_outflow_counts {
     uint64_t throttled;   /* refusals for a quota */
     uint64_t lowered;     /* sent at a lower QoS than their own */
     uint64_t unretained;  /* sent without their retain flag, which the broker does not support */
     uint64_t unconfirmed; /* of QoS 0, on their way when a connection broke */
+    uint64_t qos2_steps;  /* changes of exchanges that a later process has to know */
 } tf_mqtt_outflow_counts;
 
 tf_mqtt_cause tf_mqtt_cause_of(const tf_mqtt_packet *packet);
@@ -133,6 +149,15 @@ bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms
 bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt_packet *packet);
 /* The earliest time after `now` at which a waiting message may become due. */
 tf_time tf_mqtt_outflow_deadline(const tf_mqtt_outflow *outflow, tf_time now);
+
+/* For the journal: the open exchanges, then the last completed ones. Returns their number. */
+size_t tf_mqtt_outflow_list_exchanges(const tf_mqtt_outflow *outflow, tf_mqtt_exchange out[TF_MQTT_EXCHANGES_LISTED]);
+/* Before the first connection: an exchange of an earlier process. An invalid one is ignored. */
+void tf_mqtt_outflow_inherit(tf_mqtt_outflow *outflow, const tf_mqtt_exchange *exchange);
+/* True if an exchange uses this QoS 2 id. */
+bool tf_mqtt_outflow_holds_id(const tf_mqtt_outflow *outflow, uint16_t id);
+/* True once after an inherited exchange has lost its message. Release the unused ids before sending anything else. */
+bool tf_mqtt_outflow_take_sweep(tf_mqtt_outflow *outflow);
 
 /* When the oldest message in flight was sent. TF_NEVER: there is none. */
 tf_time tf_mqtt_outflow_waiting_since(const tf_mqtt_outflow *outflow);

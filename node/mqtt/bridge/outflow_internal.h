@@ -1,4 +1,4 @@
-/* The state that outflow.c, which sends, shares with outflow_refusal.c, which decides what follows a refusal. */
+/* The state that outflow.c, which sends, shares with outflow_refusal.c and outflow_exchanges.c. */
 #ifndef TF_NODE_MQTT_BRIDGE_OUTFLOW_INTERNAL_H
 #define TF_NODE_MQTT_BRIDGE_OUTFLOW_INTERNAL_H
 
@@ -53,6 +53,18 @@ typedef struct tf_mqtt_shape {
     bool retain;
 } tf_mqtt_shape;
 
+/* The QoS 2 exchanges that have no flight. */
+typedef struct tf_mqtt_exchanges {
+    tf_mqtt_exchange inherited[TF_MQTT_EXCHANGES_SAVED]; /* until their messages are read again */
+    size_t inherited_count;
+    bool is_reserved[TF_MQTT_OUTFLOW_QOS2_IDS + 1]; /* by one of them */
+    size_t reserved_count;
+    tf_time claim_by; /* they are abandoned then */
+    bool needs_sweep;
+    tf_mqtt_exchange completed[TF_MQTT_OUTFLOW_QOS2_IDS]; /* a ring; the stored cursors may not have passed them */
+    uint64_t completed_count;
+} tf_mqtt_exchanges;
+
 struct tf_mqtt_outflow {
     const tf_mem *mem;
     tf_mqtt_outflow_config config;
@@ -62,6 +74,7 @@ struct tf_mqtt_outflow {
     tf_mqtt_waiting waiting;
     tf_mqtt_shape accepted; /* the largest dimensions that the broker has taken */
     tf_mqtt_qos0 qos0;
+    tf_mqtt_exchanges exchanges;
     tf_list queues;
     tf_list wire;  /* flights, in the order of sending */
     tf_list aside; /* flights, in the order of their refusal */
@@ -112,6 +125,16 @@ bool tf_mqtt_flight_prepare_aside(tf_mqtt_outflow *outflow, tf_mqtt_flight *f);
 void tf_mqtt_flight_move_aside(tf_mqtt_outflow *outflow, tf_mqtt_flight *f);
 /* True if an older message of its topic still awaits the broker's acceptance. */
 bool tf_mqtt_flight_is_ahead(const tf_mqtt_flight *f);
+
+/* -- outflow_exchanges.c ------------------------------------------------------------------------------------------- */
+
+/* The outflow has new terms. */
+void tf_mqtt_exchanges_connect(tf_mqtt_outflow *outflow);
+/* Gives the next message of each queue the id that it had in an earlier process, and abandons exchanges without a message. */
+void tf_mqtt_exchanges_claim(tf_mqtt_outflow *outflow, tf_time now);
+/* True once if the broker has received this waiting message from an earlier process. */
+bool tf_mqtt_exchanges_take_received(tf_mqtt_outflow *outflow, const tf_mqtt_flight *f);
+void tf_mqtt_exchanges_note_completed(tf_mqtt_outflow *outflow, const tf_mqtt_flight *f);
 
 /* -- outflow_refusal.c --------------------------------------------------------------------------------------------- */
 

@@ -13,6 +13,8 @@ typedef enum tf_mqtt_retry {
 
 typedef struct tf_mqtt_outgoing {
     const char *source; /* its channel; borrowed */
+    uint64_t channel;   /* this and the next tell a later process which message it is; 0: it is not read again */
+    uint64_t epoch;
     uint64_t seq;
     int64_t stored_ms;  /* 0: it is a retained value that is sent again, and `seq` is only its place in the queue */
     int64_t expires_ms; /* 0: never */

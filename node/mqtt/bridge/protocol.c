@@ -35,8 +35,9 @@ typedef struct connection {
     size_t held;     /* input that was offered and not used */
     bool is_paused;
     bool has_declined;
-    bool is_recalling; /* the connection ends once no ack is due */
-    bool is_sweeping;
+    bool is_recalling;  /* the connection ends once no ack is due */
+    uint16_t sweep_end; /* the last id of a sweep that the broker has yet to answer; 0: there is none */
+    tf_time swept_at;
     bool is_persistent;
     bool has_bridge_flag;
     tf_time ping_every;
@@ -56,7 +57,7 @@ struct tf_mqtt_protocol {
     unsigned connect_closes; /* before that */
     unsigned subscribe_closes;
     unsigned fallbacks; /* connections in a row that were accepted only without the bridge flag */
-    bool is_swept;      /* the session has no QoS 2 ids of an earlier process */
+    bool is_swept;      /* the session has no QoS 2 ids that the outflow does not know */
     bool is_draining;
     tf_mqtt_intake intake;
     uint8_t head[HEAD_MAX];
@@ -94,6 +95,11 @@ static bool is_connected(const tf_mqtt_protocol *p)
     return p->phase == TF_MQTT_PHASE_SUBSCRIBING || p->phase == TF_MQTT_PHASE_ONLINE;
 }
 
+static bool is_sweeping(const tf_mqtt_protocol *p)
+{
+    return p->c.sweep_end != 0;
+}
+
 static void put(tf_mqtt_protocol *p, const tf_mqtt_packet *packet)
 {
     tf_writer w;
@@ -121,9 +127,9 @@ static void end(tf_mqtt_protocol *p, tf_time now, tf_mqtt_ending ending, bool bl
         return;
     }
     if (blames && p->phase == TF_MQTT_PHASE_SUBSCRIBING && ++p->subscribe_closes >= CLOSES_ARE_A_REFUSAL) {
-        ending.text = p->c.is_sweeping ? "the connection ends each time the bridge releases its QoS 2 packet ids; a "
-                                         "broker that refuses an unknown PUBREL needs max_qos = 1"
-                                       : "the connection ends each time the bridge subscribes";
+        ending.text = is_sweeping(p) ? "the connection ends each time the bridge releases its QoS 2 packet ids; a "
+                                       "broker that refuses an unknown PUBREL needs max_qos = 1"
+                                     : "the connection ends each time the bridge subscribes";
         ending.is_refusal = true;
     }
     if (p->phase == TF_MQTT_PHASE_CONNECTING && p->c.has_bridge_flag) {
@@ -242,7 +248,7 @@ static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
 /* Messages wait for this, so that a close is not blamed on them, and retained ones do not come back. */
 static void check_online(tf_mqtt_protocol *p)
 {
-    if (p->c.asked == 0 && !p->c.is_sweeping) {
+    if (p->c.asked == 0 && !is_sweeping(p)) {
         p->phase = TF_MQTT_PHASE_ONLINE;
         p->subscribe_closes = 0;
     }
@@ -337,9 +343,22 @@ static tf_mqtt_terms terms_of(const tf_mqtt_protocol *p, tf_time now, const tf_m
                            .round_trip = now - p->c.opened_at};
 }
 
+/* A new message under an id that an earlier process left unreleased would be taken for a duplicate. */
+static void start_sweep(tf_mqtt_protocol *p, tf_time now)
+{
+    for (uint16_t id = 1; id <= TF_MQTT_OUTFLOW_QOS2_IDS; id++) {
+        if (!tf_mqtt_outflow_holds_id(p->config.outflow, id)) {
+            put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = id});
+            p->c.sweep_end = id;
+        }
+    }
+    p->c.swept_at = now;
+    p->is_swept = !is_sweeping(p);
+}
+
 static void finish_sweep(tf_mqtt_protocol *p)
 {
-    p->c.is_sweeping = false;
+    p->c.sweep_end = 0;
     p->is_swept = true;
     check_online(p);
 }
@@ -376,10 +395,8 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
         tf_mqtt_intake_forget_ids(&p->intake);
         p->is_swept = true;
     }
-    /* A new message under an id that an earlier process left unreleased would be taken for a duplicate. */
-    p->c.is_sweeping = !p->is_swept && terms.max_qos == 2;
-    for (uint16_t id = 1; p->c.is_sweeping && id <= TF_MQTT_OUTFLOW_QOS2_IDS; id++) {
-        put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = id});
+    if (!p->is_swept && terms.max_qos == 2) {
+        start_sweep(p, now);
     }
     ask(p, now, TF_MQTT_FILTER_WANTED);
     ask(p, now, TF_MQTT_FILTER_REFUSED);
@@ -391,7 +408,7 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
 
 static tf_time waiting_since(const tf_mqtt_protocol *p)
 {
-    tf_time since = p->c.is_sweeping ? p->c.opened_at : (p->c.asked > 0 ? p->c.asked_at : TF_NEVER);
+    tf_time since = is_sweeping(p) ? p->c.swept_at : (p->c.asked > 0 ? p->c.asked_at : TF_NEVER);
     return tf_time_min(since, tf_mqtt_outflow_waiting_since(p->config.outflow));
 }
 
@@ -413,7 +430,7 @@ static void take_pingresp(tf_mqtt_protocol *p, tf_time now)
         return;
     }
     tf_mqtt_outflow_ponged(p->config.outflow, now, now - c->pinged_at);
-    if (c->is_sweeping) { /* the broker has read the PUBRELs, and does not answer those of unknown ids */
+    if (is_sweeping(p)) { /* the broker has read the PUBRELs, and does not answer those of unknown ids */
         finish_sweep(p);
     }
     if (waiting_since(p) >= c->checked_at) {
@@ -494,11 +511,15 @@ static bool wants_ping(const tf_mqtt_protocol *p)
 bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms)
 {
     tf_mqtt_packet packet;
-    if (p->phase != TF_MQTT_PHASE_ONLINE || p->is_draining || is_about_to_reconnect(p)) {
+    if (p->phase != TF_MQTT_PHASE_ONLINE || is_sweeping(p) || p->is_draining || is_about_to_reconnect(p)) {
         return false;
     }
     if (!wants_ping(p) && tf_mqtt_outflow_next(p->config.outflow, now, wall_ms, &packet)) {
         put(p, &packet);
+        return true;
+    }
+    if (p->c.pings == 0 && tf_mqtt_outflow_take_sweep(p->config.outflow)) { /* the next PINGRESP ends it */
+        start_sweep(p, now);
         return true;
     }
     if (!wants_ping(p)) { /* a message that has to wait may ask for one */
@@ -570,7 +591,7 @@ static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, con
 
 static void take_ack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *packet)
 {
-    if (p->c.is_sweeping && packet->type == TF_MQTT_PUBCOMP && packet->id == TF_MQTT_OUTFLOW_QOS2_IDS) {
+    if (is_sweeping(p) && packet->type == TF_MQTT_PUBCOMP && packet->id == p->c.sweep_end) {
         finish_sweep(p);
     } else if (tf_mqtt_outflow_answer(p->config.outflow, now, packet)) {
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = packet->id});

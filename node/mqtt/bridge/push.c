@@ -338,18 +338,23 @@ static void count_lost(tf_mqtt_push *push, const lane *l, uint64_t count, tf_sli
                        tf_log_uint("messages", count), tf_log_bytes("reason", cause));
 }
 
+/* `event` is NULL for a retained value that is sent again. */
 static tf_err enqueue(tf_mqtt_push *push, lane *l, const tf_mqtt_bridge_rule *rule, const tf_mqtt_message *message,
-                      int64_t stored_ms)
+                      const tf_node_event *event)
 {
     tf_mqtt_outgoing outgoing = tf_mqtt_bridge_outgoing(push->context, rule, message, push->parts);
     outgoing.source = l->name;
-    outgoing.stored_ms = stored_ms;
+    if (event != NULL) {
+        outgoing.channel = l->number;
+        outgoing.epoch = event->epoch;
+        outgoing.stored_ms = event->timestamp_ms;
+    }
     return tf_mqtt_queue_put(push->outflow, &l->queue, &outgoing);
 }
 
 /* The backlog of a removed rule waits during an outage, when it delays nothing, because the removal may be a typo.
  * Its clearings are sent even so, since the rule's return would send only values. They must not stall the bridge. */
-static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *message, int64_t stored_ms)
+static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *message, const tf_node_event *event)
 {
     const tf_mqtt_bridge_settings *settings = push->context->settings;
     const bool is_clearing = message->retain && message->body.len == 0 && settings->retain;
@@ -362,7 +367,7 @@ static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *messag
             return TF_ERR_AGAIN;
         }
         if (is_clearing && !settings->stalls) {
-            return enqueue(push, l, rule, message, stored_ms);
+            return enqueue(push, l, rule, message, event);
         }
         l->queue.discarded++;
         break;
@@ -421,13 +426,13 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *eve
     const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(context->settings, TF_BRIDGE_PUSH, message.topic);
     if (rule == NULL) {
         const bool may_be_owed = predates_removal(l, event->seq) && !tf_mqtt_bridge_has_pulled(context, event);
-        return may_be_owed ? give_up(push, l, &message, event->timestamp_ms) : TF_OK;
+        return may_be_owed ? give_up(push, l, &message, event) : TF_OK;
     }
     if (message.retain && l->values != NULL) {
         tf_mqtt_values_replace(l->values, message.topic);
     }
     if (!tf_mqtt_bridge_has_pulled(context, event)) {
-        return enqueue(push, l, rule, &message, event->timestamp_ms);
+        return enqueue(push, l, rule, &message, event);
     }
     if (message.retain) {
         tf_mqtt_waiting_note_newer_value(tf_mqtt_outflow_waiting(push->outflow), message.topic);
@@ -557,7 +562,7 @@ static tf_err take_value(tf_mqtt_push *push, lane *l, tf_mqtt_message *message)
         return TF_OK;
     }
     l->values_seq = message->seq = l->progress.read; /* which keeps the queue in order, and the cursor where it is */
-    return enqueue(push, l, rule, message, 0);
+    return enqueue(push, l, rule, message, NULL);
 }
 
 /* The search starts before anything is sent, so it leaves out what the lane sends anyway. New messages go first. */
@@ -649,7 +654,7 @@ static tf_time patience_of(const tf_mqtt_push *push, const lane *l)
         return CONFIRM_AFTER;
     }
     const bool needs_window = limits_sending && (queue->sent_count == 0 || l->unconfirmed >= CONFIRM_SHARED_EVERY);
-    return is_empty(l) || needs_window || tf_mqtt_outflow_has_open_qos2(push->outflow) ? 0 : CONFIRM_BUSY_AFTER;
+    return is_empty(l) || needs_window ? 0 : CONFIRM_BUSY_AFTER;
 }
 
 /* True: it has asked the hub. */

@@ -254,6 +254,8 @@ static void send_again(tf_mqtt_resend *r, const tf_node_event *event, const tf_m
                                      .expires_ms = event->expires_ms};
     tf_mqtt_outgoing outgoing = tf_mqtt_bridge_outgoing(r->context, rule, &message, r->parts);
     outgoing.source = channel_of(r);
+    outgoing.channel = r->cursor.value.channel;
+    outgoing.epoch = r->cursor.value.epoch;
     if (!tf_mqtt_waiting_begin_retry(r->waiting, &outgoing)) {
         return;
     }

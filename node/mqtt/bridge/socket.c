@@ -29,6 +29,8 @@ struct tf_mqtt_socket {
     bool has_read; /* since it last wrote */
     bool is_refusal;
     tf_socket socket;
+    struct evbuffer *held; /* output that must not leave yet */
+    size_t marked;         /* of that */
     uint8_t *input;
     size_t input_len;
     size_t input_size;
@@ -54,6 +56,9 @@ void tf_mqtt_socket_free(tf_mqtt_socket *s)
     }
     if (s->has_socket) {
         tf_socket_close(&s->socket);
+    }
+    if (s->held != NULL) {
+        evbuffer_free(s->held);
     }
     tf_connector_free(s->connector);
     free(s->input);
@@ -125,9 +130,10 @@ tf_mqtt_socket *tf_mqtt_socket_new(const tf_mqtt_bridge_context *context)
                                         .done = on_connected,
                                         .ctx = s};
     s->context = context;
+    s->held = evbuffer_new();
     s->connector = tf_connector_new(&config, &context->settings->endpoint);
-    if (s->connector == NULL) {
-        free(s);
+    if (s->held == NULL || s->connector == NULL) {
+        tf_mqtt_socket_free(s);
         return NULL;
     }
     return s;
@@ -175,7 +181,7 @@ static void handshake(tf_mqtt_socket *s, tf_time now)
 
 static size_t output_len(const tf_mqtt_socket *s)
 {
-    return evbuffer_get_length(s->socket.out);
+    return evbuffer_get_length(s->socket.out) + evbuffer_get_length(s->held);
 }
 
 static void fail_for_memory(tf_mqtt_socket *s)
@@ -248,17 +254,29 @@ void tf_mqtt_socket_consume(tf_mqtt_socket *s, size_t len)
     }
 }
 
-void tf_mqtt_socket_write(tf_mqtt_socket *s, tf_slice bytes)
+void tf_mqtt_socket_write(tf_mqtt_socket *s, tf_slice bytes, bool is_held)
 {
-    s->has_read = false;
-    if (s->state == TF_MQTT_SOCKET_OPEN && evbuffer_add(s->socket.out, bytes.data, bytes.len) != 0) {
+    struct evbuffer *to = is_held || evbuffer_get_length(s->held) > 0 ? s->held : s->socket.out;
+    s->has_read = s->has_read && to == s->held;
+    if (s->state == TF_MQTT_SOCKET_OPEN && evbuffer_add(to, bytes.data, bytes.len) != 0) {
         fail_for_memory(s);
     }
 }
 
+bool tf_mqtt_socket_release(tf_mqtt_socket *s, bool is_all)
+{
+    const size_t len = is_all ? evbuffer_get_length(s->held) : s->marked;
+    if (len > 0 && evbuffer_remove_buffer(s->held, s->socket.out, len) != (int)len) {
+        fail_for_memory(s);
+    }
+    s->marked = evbuffer_get_length(s->held);
+    return len > 0;
+}
+
 bool tf_mqtt_socket_has_room(const tf_mqtt_socket *s)
 {
-    return s->state == TF_MQTT_SOCKET_OPEN && !s->socket.output_ended && output_len(s) < UNSENT_MAX;
+    return s->state == TF_MQTT_SOCKET_OPEN && !s->socket.output_ended &&
+           evbuffer_get_length(s->socket.out) < UNSENT_MAX;
 }
 
 void tf_mqtt_socket_flush(tf_mqtt_socket *s, bool is_reading)

@@ -28,8 +28,11 @@ const char *tf_mqtt_socket_problem(const tf_mqtt_socket *s, bool *is_refusal);
 /* The rest is for a socket that has been open. The input is valid until the next run or consume. */
 tf_slice tf_mqtt_socket_input(const tf_mqtt_socket *s);
 void tf_mqtt_socket_consume(tf_mqtt_socket *s, size_t len);
-void tf_mqtt_socket_write(tf_mqtt_socket *s, tf_slice bytes);
-/* False while enough output waits. An urgent message is then not stuck behind much. */
+/* Output that is held, and all that follows it, leaves only when it is released. */
+void tf_mqtt_socket_write(tf_mqtt_socket *s, tf_slice bytes, bool is_held);
+/* Releases all output, or that which the previous call has left. True: there was some. */
+bool tf_mqtt_socket_release(tf_mqtt_socket *s, bool is_all);
+/* False while enough released output waits. An urgent message is then not stuck behind much. */
 bool tf_mqtt_socket_has_room(const tf_mqtt_socket *s);
 /* Writes what it can, and waits for room and, if `is_reading`, for input. */
 void tf_mqtt_socket_flush(tf_mqtt_socket *s, bool is_reading);

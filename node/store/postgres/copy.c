@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "node/base/name.h"
+#include "node/base/slice.h"
 #include "node/store/disk/disk.h"
 #include "node/store/index/db.h"
 #include "node/store/postgres/connect.h"
@@ -248,7 +249,7 @@ static tf_err add_channel(work *w, const tf_store_channel *channel, uint64_t *id
                   &w->args, &added, w->why);
     *id = tf_pg_scalar(added);
     PQclear(added);
-    if (err != TF_OK || *id != 0 || tf_slice_eq(channel->name, tf_slice_str(TF_BROKERS_TABLE))) {
+    if (err != TF_OK || *id != 0 || tf_slice_has_prefix(channel->name, tf_slice_str(TF_BROKERS_TABLE))) {
         return err;
     }
     if (tf_table_name_is_valid(channel->name)) {
