@@ -319,11 +319,12 @@ tf_standing tf_node_standing(const tf_node *node, const tf_node_id *id, bool is_
 void tf_node_explain_refusal(tf_node *node, const tf_node_id *id, unsigned right, tf_slice channel)
 {
     char remedy[TF_WHY_MAX];
-    if (tf_hub_get_rights(node->hub) != NULL || node->grants->has_explained_refusal ||
+    const tf_known_key *grouped = find_grouped(node, id);
+    if (grouped == NULL || tf_hub_get_rights(node->hub) != NULL || node->grants->has_explained_refusal ||
         tf_node_standing(node, id, false) != TF_STANDING_NEEDS_RULE) {
         return;
     }
-    const char *groups = find_grouped(node, id)->groups;
+    const char *groups = grouped->groups;
     const int len = (int)strcspn(groups, ",");
     char lines[TF_WHY_MAX];
     if (right == (TF_RIGHT_READ | TF_RIGHT_WRITE)) {

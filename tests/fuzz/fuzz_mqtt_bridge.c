@@ -1,6 +1,6 @@
 /* The client of a bridge against a model of a broker. The input chooses messages in both directions, how far each stream
- * advances, cuts, refusals, commits and time. Then the link heals: every message must arrive or be set aside, with QoS 2 only once, and
- * no ack may precede its commit. After bytes of the input itself have posed as the broker, only safety is checked. */
+ * advances, cuts, crashes, refusals, commits and time. Then the link heals: every message must arrive or be set aside, with QoS 2
+ * only once, and no ack may precede its commit. After bytes of the input itself have posed as the broker, only safety is checked. */
 #include "node/lab/sim/support.h"
 #include "node/mqtt/bridge/protocol.h"
 #include "tests/fuzz/fuzz.h"
@@ -19,14 +19,18 @@ typedef struct stream {
 typedef struct message {
     uint8_t qos;
     uint8_t queue;
+    uint8_t choice;
     unsigned arrivals;
     bool is_aside;
+    bool is_deleted;  /* while the bridge was down */
     bool is_received; /* this and the next: the broker has had PUBREC, and the last ack */
     bool is_done;
 } message;
 
 typedef struct world {
+    const tf_mem *mem;
     tf_mqtt_version version;
+    tf_mqtt_remote_filter filter;
     tf_mqtt_outflow *outflow;
     tf_mqtt_protocol *protocol;
     tf_mqtt_queue queues[QUEUES];
@@ -36,6 +40,7 @@ typedef struct world {
     bool has_session;
     bool is_connected;
     bool has_refused;
+    bool has_crashed;
     bool sets_aside;
     size_t poison; /* the broker closes on this pushed message; MESSAGES: none */
     size_t pushed_count;
@@ -247,18 +252,78 @@ static void run_bridge(world *w, size_t input)
     TF_ASSERT(w->is_garbled || w->version == TF_MQTT_V311 || in_flight <= RECEIVE_MAXIMUM);
 }
 
-static void push(world *w, uint8_t choice)
+static void put(world *w, size_t at)
 {
     static uint8_t payload[PAYLOAD_MAX];
-    message *m = &w->pushed[w->pushed_count];
-    *m = (message){.qos = choice % 3, .queue = choice / 3 % QUEUES};
-    payload[0] = (uint8_t)w->pushed_count;
-    const char topic[] = {(char)('a' + m->queue), (char)('a' + choice / 9 % 4)};
-    tf_mqtt_outgoing outgoing = {.seq = ++w->pushed_count,
+    const message *m = &w->pushed[at];
+    payload[0] = (uint8_t)at;
+    const char topic[] = {(char)('a' + m->queue), (char)('a' + m->choice / 9 % 4)};
+    tf_mqtt_outgoing outgoing = {.channel = 1u + m->queue,
+                                 .seq = at + 1,
                                  .qos = m->qos,
                                  .topic = tf_slice_of(topic, sizeof(topic)),
-                                 .payload = tf_slice_of(payload, 1 + (size_t)choice * 8)};
+                                 .payload = tf_slice_of(payload, 1 + (size_t)m->choice * 8)};
     TF_ASSERT(tf_mqtt_queue_put(w->outflow, &w->queues[m->queue], &outgoing) == TF_OK);
+}
+
+static void start_bridge(world *w)
+{
+    w->outflow = tf_mqtt_outflow_new(w->mem, 0);
+    tf_mqtt_outflow_configure(w->outflow, &(tf_mqtt_outflow_config){.sets_aside = w->sets_aside});
+    w->filter = (tf_mqtt_remote_filter){.len = 1, .text = "#"};
+    w->protocol = tf_mqtt_protocol_new(&(tf_mqtt_protocol_config){.mem = w->mem,
+                                                                  .outflow = w->outflow,
+                                                                  .version = w->version,
+                                                                  .max_qos = 2,
+                                                                  .keepalive_s = 60,
+                                                                  .client_id = tf_slice_str("bridge"),
+                                                                  .filters = &w->filter,
+                                                                  .filter_count = 1,
+                                                                  .write = on_write,
+                                                                  .message = on_message,
+                                                                  .ctx = w});
+    for (size_t q = 0; q < QUEUES; q++) {
+        tf_mqtt_queue_add(w->outflow, &w->queues[q]);
+        w->queues[q].priority = (tf_priority)q;
+    }
+    cut(w);
+}
+
+static void stop_bridge(world *w)
+{
+    for (size_t q = 0; q < QUEUES; q++) {
+        tf_mqtt_queue_remove(w->outflow, &w->queues[q]);
+    }
+    tf_mqtt_protocol_free(w->protocol);
+    tf_mqtt_outflow_free(w->outflow);
+}
+
+/* The next bridge has the saved exchanges, and reads each queue from its cursor. One queue may have lost its messages. */
+static void crash(world *w, size_t emptied)
+{
+    tf_mqtt_exchange saved[TF_MQTT_EXCHANGES_LISTED];
+    const size_t count = tf_mqtt_outflow_list_exchanges(w->outflow, saved);
+    uint64_t cursors[QUEUES];
+    for (size_t q = 0; q < QUEUES; q++) {
+        cursors[q] = w->pushed_count + 1;
+        (void)tf_mqtt_queue_oldest(&w->queues[q], &cursors[q]);
+    }
+    stop_bridge(w);
+    w->storing_count = 0;
+    w->has_crashed = true;
+    start_bridge(w);
+    for (const tf_mqtt_exchange *e = saved; e < saved + count; e++) {
+        if (e->id != 0 || !tf_mqtt_exchange_is_before(e, cursors[e->channel - 1])) {
+            tf_mqtt_outflow_inherit(w->outflow, e);
+        }
+    }
+    for (size_t at = 0; at < w->pushed_count; at++) {
+        message *m = &w->pushed[at];
+        m->is_deleted = m->is_deleted || (m->queue == emptied && at != w->poison);
+        if (at + 1 >= cursors[m->queue] && !m->is_deleted && !m->is_aside) {
+            put(w, at);
+        }
+    }
 }
 
 static void step(world *w, tf_slice *input)
@@ -270,7 +335,8 @@ static void step(world *w, tf_slice *input)
         w->is_garbled = true;
         append(&w->down, tf_fuzz_bytes(input, choice));
     } else if (kind < 3 && w->pushed_count < MESSAGES) {
-        push(w, choice);
+        w->pushed[w->pushed_count] = (message){.qos = choice % 3, .queue = choice / 3 % QUEUES, .choice = choice};
+        put(w, w->pushed_count++);
     } else if (kind == 3 && w->is_connected && w->pulled_count < MESSAGES) {
         w->pulled[w->pulled_count] = (message){.qos = 1 + choice % 2};
         offer(w, w->pulled_count++, false);
@@ -280,6 +346,8 @@ static void step(world *w, tf_slice *input)
         w->is_store_full = choice < 64;
     } else if (kind == 6 && choice < 100) {
         cut(w);
+    } else if (kind == 6 && choice >= 240) {
+        crash(w, choice % 16u);
     } else if (kind == 7) {
         w->now += (tf_time)choice * choice * TF_MS / 2;
     } else if (kind < 12) {
@@ -310,11 +378,12 @@ static void check_outcome(const world *w)
     size_t stalled = poison != NULL && poison->qos > 0 && !w->sets_aside ? poison->queue : QUEUES;
     for (size_t i = 0; i < w->pushed_count; i++) {
         const message *m = &w->pushed[i];
-        TF_ASSERT(m->qos == 1 || m->arrivals <= 1);
-        TF_ASSERT(m->qos == 0 || m->arrivals >= 1 || m->is_aside || (m->queue == stalled && i >= w->poison));
+        TF_ASSERT(m->qos == 1 || m->arrivals <= 1 || (m->qos == 0 && w->has_crashed));
+        TF_ASSERT(m->qos == 0 || m->arrivals >= 1 || m->is_aside || m->is_deleted ||
+                  (m->queue == stalled && i >= w->poison));
     }
     for (size_t i = 0; i < w->pulled_count; i++) {
-        TF_ASSERT(w->pulled[i].is_done && (w->pulled[i].qos == 1 || w->pulled[i].arrivals == 1));
+        TF_ASSERT(w->pulled[i].is_done && (w->pulled[i].qos == 1 || w->pulled[i].arrivals == 1 || w->has_crashed));
     }
     for (size_t q = 0; q < QUEUES; q++) {
         uint64_t seq = 0;
@@ -336,25 +405,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     w->version = settings % 2 == 0 ? TF_MQTT_V311 : TF_MQTT_V5;
     w->sets_aside = (settings & 2) != 0;
     w->poison = tf_fuzz_u8(&input);
-    w->outflow = tf_mqtt_outflow_new(&heap.mem, 0);
-    tf_mqtt_outflow_configure(w->outflow, &(tf_mqtt_outflow_config){.sets_aside = w->sets_aside});
-    tf_mqtt_remote_filter filter = {.len = 1, .text = "#"};
-    w->protocol = tf_mqtt_protocol_new(&(tf_mqtt_protocol_config){.mem = &heap.mem,
-                                                                  .outflow = w->outflow,
-                                                                  .version = w->version,
-                                                                  .max_qos = 2,
-                                                                  .keepalive_s = 60,
-                                                                  .client_id = tf_slice_str("bridge"),
-                                                                  .filters = &filter,
-                                                                  .filter_count = 1,
-                                                                  .write = on_write,
-                                                                  .message = on_message,
-                                                                  .ctx = w});
-    for (size_t q = 0; q < QUEUES; q++) {
-        tf_mqtt_queue_add(w->outflow, &w->queues[q]);
-        w->queues[q].priority = (tf_priority)q;
-    }
-    cut(w);
+    w->mem = &heap.mem;
+    start_bridge(w);
     while (input.len > 0) {
         step(w, &input);
     }
@@ -362,11 +414,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (!w->is_garbled) {
         check_outcome(w);
     }
-    for (size_t q = 0; q < QUEUES; q++) {
-        tf_mqtt_queue_remove(w->outflow, &w->queues[q]);
-    }
-    tf_mqtt_protocol_free(w->protocol);
-    tf_mqtt_outflow_free(w->outflow);
+    stop_bridge(w);
     TF_ASSERT(heap.live_blocks == 0);
     return 0;
 }

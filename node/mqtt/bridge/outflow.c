@@ -253,6 +253,7 @@ const tf_mqtt_outgoing *tf_mqtt_outflow_next_aside(const tf_mqtt_outflow *outflo
 void tf_mqtt_outflow_finish_aside(tf_mqtt_outflow *outflow, uint64_t seq)
 {
     flight *f = next_in(&outflow->aside, NULL);
+    TF_ASSERT(f != NULL);
     tf_mqtt_waiting_note_stored(&outflow->waiting, &f->message, seq);
     f->queue->set_aside++;
     finish(outflow, f);

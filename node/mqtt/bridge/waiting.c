@@ -67,6 +67,14 @@ static topic *topic_of(const tf_mqtt_waiting *w, const tf_mqtt_outgoing *message
     return find(w, tf_mqtt_outgoing_local_topic(message));
 }
 
+/* Of a message that is set aside, or a retry. */
+static topic *known_topic_of(const tf_mqtt_waiting *w, const tf_mqtt_outgoing *message)
+{
+    topic *t = topic_of(w, message);
+    TF_ASSERT(t != NULL);
+    return t;
+}
+
 static topic *next_in(const tf_list *list, const topic *after)
 {
     tf_list_node *at = after == NULL ? list->head.next : after->in_list.next;
@@ -329,7 +337,7 @@ static void add_seq(topic *t, uint64_t seq)
 
 void tf_mqtt_waiting_note_stored(tf_mqtt_waiting *w, const tf_mqtt_outgoing *message, uint64_t seq)
 {
-    topic *t = topic_of(w, message);
+    topic *t = known_topic_of(w, message);
     t->storing--;
     if (seq != 0) {
         add_seq(t, seq);
@@ -384,7 +392,7 @@ void tf_mqtt_waiting_note_accepted(tf_mqtt_waiting *w, const tf_mqtt_outgoing *m
 void tf_mqtt_waiting_note_expired(tf_mqtt_waiting *w, const tf_mqtt_outgoing *message)
 {
     if (message->retry != TF_MQTT_RETRY_NONE) {
-        leave_queue(topic_of(w, message), message, DUE);
+        leave_queue(known_topic_of(w, message), message, DUE);
     }
 }
 
@@ -429,7 +437,7 @@ void tf_mqtt_waiting_postpone(tf_mqtt_waiting *w, tf_slice name, tf_time now)
 
 bool tf_mqtt_waiting_begin_retry(tf_mqtt_waiting *w, tf_mqtt_outgoing *message)
 {
-    topic *t = topic_of(w, message);
+    topic *t = known_topic_of(w, message);
     t->next = message->seq + 1;
     if (message->payload.len >= t->too_large) {
         t->first = tf_min(t->first, message->seq);
