@@ -283,11 +283,16 @@ tf_err tf_welcome_encode(const tf_welcome *welcome, uint8_t *buf, size_t cap, si
     msgpack_packer pk;
     msgpack_packer_init(&pk, &w, write_bounded);
     bool has_store = tf_store_id_is_set(welcome->store_id);
-    (void)msgpack_pack_map(&pk, 3 + offer_keys(&welcome->offer) + (size_t)has_store + (size_t)welcome->is_store_down);
+    bool has_time = welcome->time_ms != 0;
+    (void)msgpack_pack_map(&pk, 3 + offer_keys(&welcome->offer) + (size_t)has_store + (size_t)has_time +
+                                    (size_t)welcome->is_store_down);
     pack_uint(&pk, LITERAL("version"), welcome->version);
     pack_offer(&pk, &welcome->offer, false);
     pack_uint(&pk, LITERAL("generation"), welcome->generation);
     pack_uint(&pk, LITERAL("session"), welcome->session);
+    if (has_time) {
+        pack_uint(&pk, LITERAL("time"), welcome->time_ms);
+    }
     if (has_store) {
         pack_text(&pk, LITERAL("store"));
         (void)msgpack_pack_bin(&pk, TF_STORE_ID_LEN);
@@ -635,6 +640,7 @@ static tf_err welcome_read(const msgpack_object *value, tf_welcome *out)
     read_offer(&m, false, &out->offer);
     read_uint(&m, LITERAL("generation"), TF_GENERATION_MAX, &out->generation);
     read_uint(&m, LITERAL("session"), UINT64_MAX, &out->session);
+    (void)take_uint(&m, LITERAL("time"), UINT64_MAX, &out->time_ms);
     take_store_id(&m, out->store_id);
     take_flag(&m, LITERAL("store_down"), &out->is_store_down);
     out->version = (uint32_t)version;

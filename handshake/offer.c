@@ -89,7 +89,8 @@ tf_err tf_hello_judge(const tf_hello *hello)
 tf_err tf_welcome_judge(const tf_welcome *welcome)
 {
     bool valid = welcome->version >= 1 && welcome->version <= TF_VERSION_MAX && welcome->session != 0 &&
-                 welcome->generation >= 1 && welcome->generation <= TF_GENERATION_MAX;
+                 welcome->generation >= 1 && welcome->generation <= TF_GENERATION_MAX &&
+                 welcome->time_ms < (uint64_t)TF_TIME_END_MS;
     return valid ? offer_judge(&welcome->offer) : TF_ERR_PEER_SYNTAX;
 }
 

@@ -149,6 +149,9 @@ void tf_async_reject(tf_async *client, uint64_t promise, const char *code, const
 
 /* -- for bindings that build such a client on a tf_node themselves ------------------------------------------------- */
 
+/* A binding that queues a send passes the option "deadline" beside "expires_ms": the same moment in microseconds of
+ * CLOCK_BOOTTIME. A step of the wall clock during the wait then changes nothing. */
+
 /* The arguments of one tf_peer_send. Its layout never changes. */
 typedef struct tf_batch_item {
     const void *body;

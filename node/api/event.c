@@ -288,6 +288,7 @@ uint64_t tf_event_number(const tf_event *event, const char *field)
                    {"timestamp_ms", (uint64_t)of->timestamp_ms},
                    {"duplicate", of->duplicate},
                    {"expires_ms", (uint64_t)of->expires_ms},
+                   {"deadline", of->deadline},
                    {"history", event->async.history},
                    {"sent", event->async.sent},
                    {"timeout_ms", event->async.timeout_ms},

@@ -5,6 +5,7 @@
 #include <signal.h>
 
 #include "node/api/named.h"
+#include "node/base/dating.h"
 #include "node/runtime/node_objects.h"
 #include "node/runtime/remote.h"
 #include "node/sys/ticket.h"
@@ -45,6 +46,7 @@ TF_MUST_CHECK tf_err tf_peer_open_spool(tf_peer *peer, const tf_target *uri, tf_
 
 typedef struct tf_named_send {
     tf_remote_send_args args;
+    tf_dating dating; /* of args.expires_ms */
     bool wants_receipt;
     uint8_t meta[TF_META_MAX];
 } tf_named_send;

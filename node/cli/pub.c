@@ -14,12 +14,12 @@
 #include "node/runtime/network.h"
 #include "node/runtime/peer_send.h"
 #include "node/runtime/watch.h"
+#include "node/sys/clocks.h"
 #include "node/sys/config_text.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
 #define PUB_COMPLAINTS_MAX 10u
-#define PUB_CLOCK_WAIT (2 * TF_SECOND) /* for the relay's clock; longer than the round trip of a satellite link */
 #define PUB_EXPIRED_REPORT (10 * TF_SECOND) /* from a dropped message to the report that counts it */
 
 typedef enum pub_ids { PUB_IDS_MADE, PUB_IDS_GIVEN, PUB_IDS_LINE, PUB_IDS_SHA256 } pub_ids;
@@ -39,11 +39,9 @@ typedef struct pub {
     const char *id;
     const char *meta;
     tf_time expires; /* after it was read; 0: never */
-    double rate;    /* messages per second, 0: as fast as they are taken */
-    bool full;      /* the window and the queue behind it */
+    double rate;     /* messages per second, 0: as fast as they are taken */
+    bool full;       /* the window and the queue behind it */
     bool online;
-    int64_t behind_ms;   /* by the first ack that made this clock look wrong; 0: there was none */
-    tf_time clock_until; /* the end of the wait for the relay's clock; 0: no wait */
     bool is_short;  /* the last message of the input fits one packet */
     bool connected; /* once; so that no input at all, too, is only well when the relay was there */
     uint64_t answered;
@@ -138,8 +136,7 @@ const tf_option tf_pub_flags[] = {
     {0, "metered", "yes|no", "no: wait for an uplink that the URI does not list as metered (default: yes)",
      TF_FIELD(pub, traffic, tf_pub_traffic, metered_value)},
     {0, "receipts", NULL, "print what became of each route's copy of each message", TF_FLAG(pub, receipts)},
-    {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first",
-     TF_TEXT(pub, spool.path)},
+    {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first", TF_TEXT(pub, spool.path)},
     {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)",
      TF_SIZE(pub, spool.config.bytes_max, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX)},
     {0, "spool-move", NULL, "take over a spool that belongs to another relay, key or channel",
@@ -156,8 +153,10 @@ static void warn_of_unread_input(const tf_options *o)
     int waiting = 0;
     if (o->operand_count == 3 && o->operands[0] == getenv("TWOFOLD_URI") && !isatty(STDIN_FILENO) &&
         ioctl(STDIN_FILENO, FIONREAD, &waiting) == 0 && waiting > 0) {
-        tf_complain("pub", "warning: stdin was not read: '%s' is not a remote, so it was the channel at $TWOFOLD_URI, "
-                           "and the next argument was the message", o->operands[1]);
+        tf_complain("pub",
+                    "warning: stdin was not read: '%s' is not a remote, so it was the channel at $TWOFOLD_URI, "
+                    "and the next argument was the message",
+                    o->operands[1]);
     }
 }
 
@@ -210,14 +209,13 @@ static int check(pub *p, tf_options *o)
 /* -- expired messages ---------------------------------------------------------------------------------------------- */
 
 /* 0: never. Elapsed time decides, so a step of the system clock drops nothing. That clock is the only measure for a
- * message of an earlier process. */
-static tf_time spooled_drop_at(const pub *p, const tf_spool_message *message)
+ * message of an earlier boot. */
+static tf_time drop_time(const pub *p, int64_t expires_ms, tf_dating dating)
 {
-    if (!p->cli.drops_expired || message->expires_ms == 0 || message->drop_at != 0) {
-        return message->drop_at;
+    if (!p->cli.drops_expired) {
+        return 0;
     }
-    int64_t left_ms = message->expires_ms - tf_edge_wall_ms();
-    return left_ms <= 0 ? 1 : tf_time_add(tf_edge_now(), tf_time_min((tf_time)left_ms, TF_NEVER / TF_MS) * TF_MS);
+    return tf_dating_deadline(dating.is_known ? dating : tf_clocks_dating(expires_ms), expires_ms);
 }
 
 static void count_expired(pub *p, tf_slice id, bool was_sent)
@@ -251,7 +249,7 @@ static tf_time drop_spooled(pub *p)
     tf_time now = tf_edge_now();
     tf_time again = TF_NEVER;
     while (p->cli.drops_expired && tf_spool_peek(tf_spooler_out(&p->spool.sender), &message)) {
-        tf_time drop_at = spooled_drop_at(p, &message);
+        tf_time drop_at = drop_time(p, message.expires_ms, message.dating);
         if (drop_at == 0 || drop_at > now) {
             return drop_at == 0 ? again : tf_time_min(again, drop_at);
         }
@@ -305,9 +303,10 @@ static tf_slice without_editor_marks(tf_slice line)
 
 static void bad_id(pub *p, tf_slice id)
 {
-    p->input.code = tf_usage("pub", "invalid client id '%.*s'%s: expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
-                       (int)(id.len < 200 ? id.len : 200), (const char *)id.data,
-                       p->ids == PUB_IDS_LINE ? hidden_fault(id) : "", TF_CLIENT_ID_MAX);
+    p->input.code =
+        tf_usage("pub", "invalid client id '%.*s'%s: expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
+                 (int)(id.len < 200 ? id.len : 200), (const char *)id.data,
+                 p->ids == PUB_IDS_LINE ? hidden_fault(id) : "", TF_CLIENT_ID_MAX);
 }
 
 static void too_long(pub *p)
@@ -318,9 +317,11 @@ static void too_long(pub *p)
 }
 
 /* False: it was not taken. */
-static bool send_one(pub *p, const tf_remote_send_args *send, tf_time drop_at)
+static bool send_one(pub *p, const tf_remote_send_args *send, tf_dating dating)
 {
-    tf_err err = tf_remote_send_with(p->cli.channel, send, drop_at, p->receipts);
+    const tf_send_extras extras = {
+        .dating = dating, .drop_at = drop_time(p, send->expires_ms, dating), .wants_receipt = p->receipts};
+    tf_err err = tf_remote_send_with(p->cli.channel, send, extras);
     if (err == TF_OK) {
         return true;
     }
@@ -337,14 +338,14 @@ static bool send_one(pub *p, const tf_remote_send_args *send, tf_time drop_at)
     return false;
 }
 
-static bool spool_one(pub *p, const tf_remote_send_args *send, tf_time drop_at)
+static bool spool_one(pub *p, const tf_remote_send_args *send, tf_dating dating)
 {
     uint8_t made[TF_CLIENT_ID_MAX];
     tf_spool_message message = {.client_id = send->client_id,
                                 .meta = send->meta,
                                 .body = send->body,
                                 .expires_ms = send->expires_ms,
-                                .drop_at = drop_at};
+                                .dating = dating};
     if (p->ids == PUB_IDS_MADE) {
         message.client_id = tf_slice_of(made, tf_peer_make_client_id(p->cli.peer, made));
     } else if (!tf_client_id_is_valid(send->client_id)) {
@@ -378,8 +379,8 @@ static bool take(pub *p, tf_slice body)
         bad_id(p, send.client_id);
         return false;
     }
-    tf_time drop_at = p->cli.drops_expired && p->expires != 0 ? tf_time_add(tf_edge_now(), p->expires) : 0;
-    if (!(p->spool.path != NULL ? spool_one(p, &send, drop_at) : send_one(p, &send, drop_at))) {
+    const tf_dating dating = tf_clocks_dating(send.expires_ms);
+    if (!(p->spool.path != NULL ? spool_one(p, &send, dating) : send_one(p, &send, dating))) {
         return false;
     }
     tf_pub_input_take(&p->input);
@@ -392,7 +393,7 @@ static void send_spooled(pub *p)
     tf_spool_message message;
     while (p->code < 0 && p->online && !p->full && tf_pub_spool_next(&p->spool, &message)) {
         tf_remote_send_args send = tf_spooler_args(&message, message.number);
-        if (!send_one(p, &send, spooled_drop_at(p, &message))) {
+        if (!send_one(p, &send, message.dating)) {
             return;
         }
         tf_spool_take(tf_spooler_out(&p->spool.sender));
@@ -500,57 +501,6 @@ static void refused(pub *p, const tf_node_event *event)
     }
 }
 
-/* The relay judges expiry by its own clock. */
-static bool shortens_expiry(const pub *p, int64_t behind_ms)
-{
-    return behind_ms > 1000 && behind_ms > (int64_t)(p->expires / TF_MS / 10);
-}
-
-/* Without a time in the answer, the ack has to do. */
-static void judge_clock(pub *p, tf_slice answer)
-{
-    tf_result_refs result;
-    const bool is_valid = tf_result_refs_read(answer, &result) == TF_OK;
-    const bool has_time = is_valid && result.time_ms != 0 && result.time_ms <= INT64_MAX;
-    const int64_t behind_ms = has_time ? (int64_t)result.time_ms - tf_edge_wall_ms() : p->behind_ms;
-    p->clock_until = 0;
-    if (shortens_expiry(p, behind_ms)) {
-        tf_complain("pub", "warning: this machine's clock is %lld s behind the relay's, so messages expire early",
-                    (long long)(behind_ms / 1000));
-    }
-}
-
-/* Timestamps never go back, so they stay ahead after the relay's clock was corrected. `refs` reports the clock itself. */
-static void check_clock(pub *p, const tf_node_event *ack)
-{
-    if (p->expires == 0 || p->behind_ms != 0) {
-        return;
-    }
-    const int64_t behind_ms = ack->timestamp_ms - tf_edge_wall_ms();
-    if (shortens_expiry(p, behind_ms) && tf_peer_ask_refs(p->cli.peer, 0, 0) == TF_OK) {
-        p->behind_ms = behind_ms;
-        p->clock_until = tf_time_min(tf_edge_now() + PUB_CLOCK_WAIT, tf_cli_deadline(&p->cli));
-    }
-}
-
-/* The exit status is settled, whatever happens meanwhile. */
-static void await_clock(pub *p)
-{
-    tf_node_event event;
-    while (p->clock_until != 0) {
-        const tf_time now = tf_edge_now();
-        if (tf_node_next_event(p->cli.node, &event)) {
-            if (event.type == TF_EVENT_ANSWER) {
-                judge_clock(p, event.data);
-            }
-        } else if (p->code != TF_EXIT_OK || p->cli.interrupted || now >= p->clock_until) {
-            judge_clock(p, tf_slice_str(""));
-        } else {
-            tf_node_run(p->cli.node, p->clock_until - now);
-        }
-    }
-}
-
 static void handle(pub *p, const tf_node_event *event)
 {
     p->code = tf_cli_event(&p->cli, event);
@@ -563,7 +513,6 @@ static void handle(pub *p, const tf_node_event *event)
     }
     if (event->type == TF_EVENT_ACK) {
         p->acked++;
-        check_clock(p, event);
         answered(p, event);
         if (p->cli.json) {
             tf_out_ack(event);
@@ -576,8 +525,6 @@ static void handle(pub *p, const tf_node_event *event)
         answered(p, event);
     } else if (event->type == TF_EVENT_REFUSED) {
         refused(p, event);
-    } else if (event->type == TF_EVENT_ANSWER && p->clock_until != 0) {
-        judge_clock(p, event->data);
     } else if (event->type == TF_EVENT_ROOM) {
         p->full = false;
     } else if (event->type == TF_EVENT_CONNECTED) {
@@ -618,8 +565,8 @@ static void stop(pub *p, const char *cause, int code)
     }
     bool kept = stats.waiting > 0;
     tf_complain("pub", "%s: %llu sends were not acked%s%s", cause,
-                (unsigned long long)(kept ? stats.waiting : pending(p)),
-                kept ? "; they are kept in " : "", kept ? p->spool.path : "");
+                (unsigned long long)(kept ? stats.waiting : pending(p)), kept ? "; they are kept in " : "",
+                kept ? p->spool.path : "");
     p->code = code;
 }
 
@@ -688,7 +635,6 @@ static int run(pub *p)
     if (p->refused > PUB_COMPLAINTS_MAX) {
         tf_complain("pub", "%llu sends were refused in total", (unsigned long long)p->refused);
     }
-    await_clock(p);
     return p->code;
 }
 

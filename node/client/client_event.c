@@ -245,6 +245,48 @@ bool tf_client_next_event(tf_client *client, tf_client_event *out)
     return client->current != NULL;
 }
 
+/* The event that would come next, if it is the channel's message with this seq and has expired. */
+static tf_note *next_expired(const tf_client *client, const tf_client_channel *channel, uint64_t seq, tf_time now)
+{
+    const bool has_parked = channel->owner != NULL && !tf_list_is_empty(&channel->owner->parked);
+    tf_list_node *node = tf_list_first(has_parked ? &channel->owner->parked : &client->events);
+    tf_note *note = node != NULL ? note_at(node) : NULL;
+    const bool follows = note != NULL && note->event.type == TF_CLIENT_ACTIVITY &&
+                         note->event.channel == channel->index && note->event.seq == seq && !is_obsolete(client, note);
+    return follows && note->event.deadline != 0 && now >= note->event.deadline ? note : NULL;
+}
+
+/* If it cannot be finished now, the program's next confirmation covers it. */
+static void finish_expired(tf_client_channel *channel, tf_time now, uint64_t seq)
+{
+    const tf_err ignored = tf_client_cursor_done(channel, now, seq);
+    (void)ignored;
+}
+
+void tf_client_skip_expired(tf_client *client, tf_time now, tf_client_event *event)
+{
+    tf_client_channel *channel = tf_client_channel_at(client, event->channel);
+    uint64_t next = event->seq;
+    finish_expired(channel, now, next++);
+    for (tf_note *note; (note = next_expired(client, channel, next, now)) != NULL;) {
+        tf_client_cursor_handed(channel, &note->event);
+        finish_expired(channel, now, next++);
+        tf_client_discard(client, note);
+    }
+    if (channel->owner != NULL && tf_list_is_empty(&channel->owner->parked)) {
+        tf_list_remove(&channel->owner->in_resumed);
+    }
+    client->stats.gaps++;
+    *event = (tf_client_event){.type = TF_CLIENT_GAP,
+                               .channel = event->channel,
+                               .name = event->name,
+                               .cookie = event->cookie,
+                               .code = tf_slice_str(TF_CLIENT_EXPIRED),
+                               .epoch = event->epoch,
+                               .expected = event->seq,
+                               .got = next};
+}
+
 bool tf_client_has_events(const tf_client *client)
 {
     return !tf_list_is_empty(&client->events) || !tf_list_is_empty(&client->resumed);

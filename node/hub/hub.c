@@ -65,7 +65,8 @@ static void init_rates(tf_hub *hub)
     hub->rates[TF_RATE_SENDS] = (tf_rate_limit){config->rate, larger(config->rate, hub->burst)};
     hub->rates[TF_RATE_BYTES] = (tf_rate_limit){config->rate_bytes, larger(config->rate_bytes, bytes)};
     for (size_t i = 0; i < TF_RATES; i++) {
-        uint64_t burst = hub->rates[i].burst < TF_RATE_BURST_MAX / times ? hub->rates[i].burst * times : TF_RATE_BURST_MAX;
+        uint64_t burst =
+            hub->rates[i].burst < TF_RATE_BURST_MAX / times ? hub->rates[i].burst * times : TF_RATE_BURST_MAX;
         hub->relay_rates[i] = (tf_rate_limit){hub->rates[i].per_second * times, burst};
     }
 }
@@ -260,6 +261,7 @@ void tf_hub_set_rates(tf_hub *hub, tf_time now, uint32_t rate, uint32_t rate_byt
 bool tf_hub_run(tf_hub *hub, tf_time now, int64_t wall_ms)
 {
     hub->wall_ms = wall_ms;
+    hub->rpc.dating = tf_dating_at(now, wall_ms);
     tf_hub_time_tick(hub, now);
     hub->fan_out_left = hub->config.fan_out;
     tf_rpc_tick(&hub->rpc, now);

@@ -7,17 +7,27 @@
 
 #define HELD_LEAST_MS 500 /* relays of one store read its clock with less error */
 
-void tf_hub_expiry_accept(const tf_port *port, tf_pending *pending)
+/* Converts a peer's expiry to the wall clock. False: it is a date by a clock that may be set otherwise. */
+static bool convert(const tf_port *port, tf_pending *pending)
 {
     const tf_hub *hub = port->hub;
     const tf_conn *conn = port->conn;
+    if (tf_hub_is_bridged(port, tf_hub_pending_client_id(pending))) {
+        pending->expires_ms = tf_peer_clock_accept(&conn->clock, hub->rpc.clock, pending->expires_ms);
+        return conn->clock.is_known;
+    }
+    if (conn != NULL && conn->session_clock.is_known) {
+        pending->expires_ms = tf_session_clock_import(&conn->session_clock, hub->rpc.dating, pending->expires_ms);
+        return true;
+    }
+    return (conn == NULL || conn->config.is_local) && pending->expires_ms >= hub->wall_ms;
+}
+
+void tf_hub_expiry_accept(const tf_port *port, tf_pending *pending)
+{
+    const tf_hub *hub = port->hub;
     if (pending->expires_ms != 0) {
-        const bool is_bridged = conn != NULL && tf_hub_is_bridged(port, tf_hub_pending_client_id(pending));
-        if (is_bridged) {
-            pending->expires_ms = tf_peer_clock_accept(&conn->clock, hub->rpc.clock, pending->expires_ms);
-        }
-        const bool shares_clock = conn == NULL || (is_bridged ? conn->clock.is_known : conn->config.is_local);
-        pending->has_lifetime = shares_clock && !pending->stated && (is_bridged || pending->expires_ms >= hub->wall_ms);
+        pending->has_lifetime = convert(port, pending) && !pending->stated;
         pending->stepped_ms = hub->rpc.clock.stepped_ms;
     }
     if (hub->sharing != NULL) { /* there, the timestamps of a table follow the clock */

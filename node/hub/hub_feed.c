@@ -23,23 +23,23 @@
 
 struct tf_subscription {
     tf_outlet outlet; /* first */
-    uint64_t next; /* all below are queued */
-    uint64_t ahead; /* from `next` up to it all have expired: announced as one gap. Below `next`: not looked yet */
+    uint64_t next;    /* all below are queued */
+    uint64_t ahead;   /* from `next` up to it all have expired: announced as one gap. Below `next`: not looked yet */
     int64_t ahead_ms; /* the timestamp of the message before `ahead` */
     tf_durable *durable;
     tf_waiter *begins; /* its cursor is not durable yet: it is in neither list, and not answered. NULL: it has begun */
     tf_result_subscribe start; /* what the answer is to tell then */
     uint64_t asked_next;       /* the seq that it asked to start at; UINT64_MAX: none, or its cursor decided */
     bool asked_other_epoch;
-    bool renumbered; /* first of all a gap "epoch" is due */
-    tf_slice over;   /* why it is over: `ended` is due, and nothing else; static. Empty: it is not */
+    bool renumbered;        /* first of all a gap "epoch" is due */
+    tf_slice over;          /* why it is over: `ended` is due, and nothing else; static. Empty: it is not */
     bool skips_only_copies; /* from `next` up to `ahead` */
     bool echo;
     bool with_expired;
     bool is_pull; /* of a bridge whose session has a clock (C40) */
     bool may_restart;
-    uint64_t sent;  /* bytes of activities */
-    uint64_t limit; /* that it may be sent; at the limit it is in neither list */
+    uint64_t sent;           /* bytes of activities */
+    uint64_t limit;          /* that it may be sent; at the limit it is in neither list */
     tf_list_node in_port;    /* the port's `all` */
     tf_list_node in_channel; /* channel->live, while next is above the head */
     tf_list_node in_lagging; /* the port's `lagging`, else */
@@ -52,7 +52,8 @@ struct tf_port_feeds {
     size_t count;
 };
 
-void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t id[TF_ACTIVITY_ID_MAX], tf_activity *out)
+void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t id[TF_ACTIVITY_ID_MAX],
+                     tf_activity *out)
 {
     *out = (tf_activity){.epoch = channel->epoch,
                          .seq = stored->seq,
@@ -79,7 +80,11 @@ static bool is_pull(const tf_port *port, tf_slice cursor)
 static int64_t session_ahead(const tf_subscription *subscription)
 {
     const tf_port *port = subscription->outlet.port;
-    return subscription->is_pull ? tf_peer_clock_session_ahead(&port->conn->clock, port->hub->rpc.clock) : 0;
+    if (subscription->is_pull) {
+        return tf_peer_clock_session_ahead(&port->conn->clock, port->hub->rpc.clock);
+    }
+    const bool gets_dates = port->conn == NULL || subscription->with_expired;
+    return gets_dates ? 0 : tf_session_clock_ahead(&port->conn->session_clock, port->hub->rpc.dating);
 }
 
 static bool is_held_up(const tf_stored *stored)
@@ -93,8 +98,8 @@ static bool needs_own_form(const tf_subscription *subscription, const tf_stored 
     if (tf_copy_id_matches(stored->client_id)) {
         return true;
     }
-    return subscription->is_pull &&
-           (is_held_up(stored) || (stored->expires_ms != 0 && session_ahead(subscription) != 0));
+    return (subscription->is_pull && is_held_up(stored)) ||
+           (stored->expires_ms != 0 && session_ahead(subscription) != 0);
 }
 
 static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_subscription *subscription,
@@ -256,7 +261,8 @@ static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_r
 
 static tf_err deliver_ended(tf_subscription *subscription)
 {
-    return subscription->outlet.port->binding->ended(subscription->outlet.port, subscription, &(tf_ended){subscription->over});
+    return subscription->outlet.port->binding->ended(subscription->outlet.port, subscription,
+                                                     &(tf_ended){subscription->over});
 }
 
 /* One activity. A body that the subscriber does not take is announced as a gap, never left out silently. */
@@ -405,7 +411,8 @@ static bool is_message(const tf_pending *change)
 /* False: the run is empty. */
 static bool gather_run(run *r, const tf_subscription *subscription, tf_pending *const *changes, size_t count)
 {
-    for (size_t i = 0; i < count && is_message(changes[i]) && changes[i]->channel == subscription->outlet.channel; i++) {
+    for (size_t i = 0; i < count && is_message(changes[i]) && changes[i]->channel == subscription->outlet.channel;
+         i++) {
         tf_stored stored = tf_hub_pending_message(changes[i]);
         if (!run_add(r, subscription, &stored)) {
             break;
@@ -416,7 +423,8 @@ static bool gather_run(run *r, const tf_subscription *subscription, tf_pending *
 
 static bool may_share_run(const tf_subscription *subscription, tf_pending *const *changes, size_t count)
 {
-    for (size_t i = 0; subscription->is_pull && i < count; i++) {
+    const bool may_differ = subscription->is_pull || session_ahead(subscription) != 0;
+    for (size_t i = 0; may_differ && i < count; i++) {
         tf_stored stored = tf_hub_pending_message(changes[i]);
         if (needs_own_form(subscription, &stored)) {
             return false;
@@ -532,7 +540,8 @@ static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_store
 {
     const tf_channel *channel = subscription->outlet.channel;
     run r;
-    size = tf_source_offered(&subscription->outlet.source).len > 0 ? 0 : size; /* a single message is on its way in parts */
+    size = tf_source_offered(&subscription->outlet.source).len > 0 ? 0
+                                                                   : size; /* a single message is on its way in parts */
     /* A run in parts is not gathered again, so none of its messages may expire meanwhile. */
     bool in_parts = stored->expires_ms == 0 && tf_source_may_batch_in_parts(&subscription->outlet.source, size);
     tf_batch_init(&r.batch, in_parts ? TF_BATCH_LARGE : size);
@@ -707,7 +716,9 @@ static tf_err subscription_turn(tf_source *source, size_t size)
 static uint64_t subscription_waiting(const tf_source *source)
 {
     const tf_subscription *subscription = TF_CONST_CONTAINER(source, tf_subscription, outlet.source);
-    return subscription->over.len > 0 ? 0 : tf_channel_estimate(subscription->outlet.channel, subscription->next, UINT64_MAX);
+    return subscription->over.len > 0
+               ? 0
+               : tf_channel_estimate(subscription->outlet.channel, subscription->next, UINT64_MAX);
 }
 
 static uint64_t subscription_allowance(const tf_source *source)

@@ -308,12 +308,15 @@ static tf_err answered(tf_home_call *call, const tf_router_event *result, const 
 
 /* -- sending ------------------------------------------------------------------------------------------------------- */
 
-static tf_args_send args_of(const forward *f)
+/* A date by a sender's unknown clock passes unchanged. */
+static tf_args_send args_of(const tf_conn *home, const forward *f)
 {
+    const int64_t ahead_ms =
+        f->send->has_lifetime ? tf_session_clock_ahead(&home->session_clock, home->rpc->dating) : 0;
     return (tf_args_send){.client_id = tf_hub_pending_client_id(f->send),
                           .body = tf_hub_pending_body(f->send),
                           .meta = tf_hub_pending_meta(f->send),
-                          .expires_ms = (uint64_t)f->send->expires_ms,
+                          .expires_ms = (uint64_t)tf_expiry_shift(f->send->expires_ms, ahead_ms),
                           .has_origin = true,
                           .origin = f->send->origin,
                           .instance = f->send->instance,
@@ -340,7 +343,7 @@ static void gather(const tf_mirror *mirror, tf_queued *first, tf_batch *batch)
     size_t most = tf_flight_begin_batch(batch, &mirror->source, first, FORWARDS_MAX - home->forwards_in_flight);
     for (tf_queued *at = first; batch->count < most && tf_send_queue_may_join(&mirror->sends, at, batch->count, now);
          at = tf_send_queue_next(&mirror->sends, at)) {
-        tf_args_send args = args_of(forward_of(at));
+        tf_args_send args = args_of(home->conn, forward_of(at));
         if (!may_share_batch(forward_of(first), forward_of(at)) || !has_window(mirror, batch->count) ||
             !tf_batch_add_send(batch, &args)) {
             return;
@@ -388,7 +391,7 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
         return tf_source_offer(&mirror->source, tf_batch_args(&batch)) ? call_home(mirror, batch.count, &batch.w)
                                                                        : TF_OK;
     }
-    tf_args_send args = args_of(forward_of(first));
+    tf_args_send args = args_of(mirror->call.home->conn, forward_of(first));
     tf_writer w = tf_home_args(mirror->call.home);
     tf_args_send_write(&w, &args);
     tf_err err =

@@ -66,6 +66,11 @@ tf_link *tf_conn_link(tf_conn *conn)
     return conn->link;
 }
 
+tf_session_clock *tf_conn_session_clock(tf_conn *conn)
+{
+    return &conn->session_clock;
+}
+
 const tf_session *tf_conn_session(const tf_conn *conn)
 {
     return conn->session;

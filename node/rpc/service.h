@@ -14,6 +14,7 @@ struct tf_conn {
     tf_conn_config config;
     tf_link *link;
     tf_session *session;
+    tf_session_clock session_clock;
     tf_err error;     /* of a tick */
     tf_time trim_at;  /* TF_NEVER: nothing went or came since it was trimmed */
     uint64_t traffic; /* messages, when that was set */
@@ -69,6 +70,7 @@ struct tf_rpc {
 
     tf_time now;
     tf_own_clock clock; /* set by the hub */
+    tf_dating dating;   /* of the present wall clock; likewise */
     unsigned warnings;  /* of this node; each client reports them */
     char explanations[TF_WARNINGS][TF_EXPLANATION_MAX];
     tf_router *router;

@@ -319,6 +319,9 @@ bool tf_locals_next_event(tf_node *node, tf_node_event *out)
     node->locals->current = TF_CONTAINER(node->locals->events.head.next, tf_local_item, in_list);
     *out = node->locals->current->event;
     pull(out->local_channel, node->locals->current);
+    if (tf_deadline_has_passed(out->deadline)) {
+        *out = tf_expired_gap(out);
+    }
     return true;
 }
 

@@ -3,6 +3,7 @@
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_time.h"
 #include "node/runtime/local_internal.h"
+#include "node/sys/clocks.h"
 
 static void wake(tf_port *port)
 {
@@ -168,6 +169,8 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
     if (local->inbox != NULL) {
         item->event.timestamp_ms = delivery->clock_ms;
         item->event.expires_ms = tf_expiry_shift(item->event.expires_ms, -tf_hub_stepped(local->node->hub));
+    } else {
+        item->event.deadline = tf_dating_deadline(tf_clocks_dating(item->event.expires_ms), item->event.expires_ms);
     }
     item->event.name = tf_keep(&item->spare, name); /* for the fingerprint */
     item->event.id = tf_keep(&item->spare, message->id);

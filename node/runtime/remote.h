@@ -46,6 +46,8 @@ bool tf_remote_next_orphan_event(tf_node *node, tf_node_event *out);
 
 /* Explanations for the codes of TF_EVENT_GAP and TF_EVENT_ENDED. */
 tf_slice tf_gap_text(tf_slice reason);
+/* The gap that replaces an expired message. It borrows the message's `name`. */
+tf_node_event tf_expired_gap(const tf_node_event *message);
 tf_slice tf_ended_text(tf_slice reason);
 /* tf_sub_done, without recording a failure. */
 TF_MUST_CHECK tf_err tf_sub_finish(tf_sub *sub, tf_slice channel, uint64_t seq);

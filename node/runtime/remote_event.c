@@ -17,6 +17,25 @@ tf_slice tf_gap_text(tf_slice reason)
     return reason;
 }
 
+bool tf_deadline_has_passed(uint64_t deadline)
+{
+    return deadline != 0 && tf_edge_now() >= deadline;
+}
+
+tf_node_event tf_expired_gap(const tf_node_event *message)
+{
+    const tf_slice code = tf_slice_str(TF_CLIENT_EXPIRED);
+    return (tf_node_event){.type = TF_EVENT_GAP,
+                           .local_channel = message->local_channel,
+                           .name = message->name,
+                           .cookie = message->cookie,
+                           .epoch = message->epoch,
+                           .first = message->seq,
+                           .seq = message->seq + 1,
+                           .code = code,
+                           .text = tf_gap_text(code)};
+}
+
 tf_slice tf_ended_text(tf_slice reason)
 {
     if (tf_slice_eq(reason, tf_slice_str("taken_over"))) {
@@ -75,6 +94,7 @@ static void fill(const tf_client_event *in, tf_node_event *out)
                            .body = in->body,
                            .meta = in->meta,
                            .expires_ms = in->expires_ms,
+                           .deadline = in->deadline,
                            .data = in->data,
                            .code = in->code,
                            .text = in->message,
@@ -144,6 +164,9 @@ bool tf_remote_next_event(tf_peer *peer, tf_node_event *out)
 {
     tf_client *client = tf_peer_client(peer);
     for (tf_client_event event; tf_client_next_event(client, &event);) {
+        if (event.deadline != 0 && tf_deadline_has_passed(event.deadline)) {
+            tf_client_skip_expired(client, tf_edge_now(), &event);
+        }
         if (tf_remote_translate(&event, out)) {
             out->peer = peer;
             out->channel = event.type == TF_CLIENT_ROOM ? NULL : tf_client_handle(client, event.channel);

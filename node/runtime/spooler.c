@@ -10,6 +10,7 @@
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
 #include "node/store/log/log_file.h"
+#include "node/sys/clocks.h"
 #include "node/sys/json_text.h"
 #include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
@@ -87,6 +88,7 @@ static tf_err open_part(tf_spooler *spooler, const char *folder, tf_slice channe
                               .rand = tf_edge_rand(),
                               .bytes_max = given->bytes_max,
                               .owner = owner,
+                              .boot = tf_clocks_boot(),
                               .is_locked = given->is_borrowed || is_top};
     err = tf_spool_open(&part->spool, &config, why);
     const uint16_t port = given->uri->local_port;

@@ -687,13 +687,15 @@ static tf_err put(tf_spools *spools, const tf_remote *channel, const tf_spool_me
     return err;
 }
 
-tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send_args *send, char why[TF_WHY_MAX])
+tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send_args *send, tf_dating dating,
+                     char why[TF_WHY_MAX])
 {
     uint8_t made[TF_CLIENT_ID_MAX];
     tf_spool_message message = {.client_id = send->client_id,
                                 .meta = send->meta,
                                 .body = send->body,
                                 .expires_ms = send->expires_ms,
+                                .dating = dating,
                                 .cookie = send->cookie};
     if (message.client_id.len == 0) {
         message.client_id = tf_slice_of(made, tf_peer_make_client_id(spools->peer, made));
@@ -783,7 +785,7 @@ static void send_due(tf_spools *spools, lane *l)
         }
         if (err == TF_OK) {
             const tf_remote_send_args send = tf_spooler_args(&message, message.cookie);
-            err = tf_remote_send_with(l->channel, &send, 0, false);
+            err = tf_remote_send_with(l->channel, &send, (tf_send_extras){.dating = message.dating});
         }
         if (err == TF_ERR_CLOSED && l->in_flight == 0 && !tf_peer_is_stopped(spools->peer)) {
             err = open_channel(spools, l); /* so that the send is refused with the cause */

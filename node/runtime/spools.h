@@ -5,6 +5,7 @@
 #ifndef TF_NODE_RUNTIME_SPOOLS_H
 #define TF_NODE_RUNTIME_SPOOLS_H
 
+#include "node/base/dating.h"
 #include "node/sys/target.h"
 #include "node/twofold.h"
 
@@ -31,7 +32,7 @@ TF_MUST_CHECK tf_err tf_spools_acquire(tf_spools *spools, char why[TF_WHY_MAX]);
 /* Takes a valid send, and returns when it is on the disk. After a failure it is not queued, except possibly after
  * TF_ERR_IO. TF_ERR_AGAIN: its spool is full; TF_EVENT_ROOM follows. */
 TF_MUST_CHECK tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send_args *send,
-                                   char why[TF_WHY_MAX]);
+                                   tf_dating dating, char why[TF_WHY_MAX]);
 /* Between these two, tf_spools_put takes messages of one channel without a sync, and the node must not run. A put that
  * fails leaves the earlier ones, and may work alone. The commit's result applies to all of them, as that of a put. */
 void tf_spools_begin(tf_spools *spools);

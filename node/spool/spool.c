@@ -4,11 +4,12 @@
 
 #include "node/base/list.h"
 #include "node/store/log/commit_log.h"
+#include "proto/wire.h"
 
-#define SEGMENTS 256u                      /* that bytes_max is cut into, */
+#define SEGMENTS 256u                       /* that bytes_max is cut into, */
 #define SEGMENT_MAX ((uint64_t)1024 * 1024) /* unless they were larger: one is prepared while all else waits */
 #define SEGMENT_FIRST ((uint64_t)16 * 1024) /* holds 24 small messages; most channels never have more waiting */
-#define CHANNEL 1u                         /* the channel number in records: there is one */
+#define CHANNEL 1u                          /* the channel number in records: there is one */
 
 typedef struct entry {
     tf_list_node in_spool;
@@ -16,7 +17,7 @@ typedef struct entry {
     bool at_once;
     int64_t sent_ms;
     int64_t expires_ms;
-    tf_time drop_at;
+    tf_dating dating;
     uint64_t cookie;
     uint64_t done_behind; /* bytes of later messages that are done, and stay on disk until this one is */
     size_t client_id_len;
@@ -28,6 +29,7 @@ typedef struct entry {
 
 struct tf_spool {
     uint64_t window;
+    uint64_t boot;
     tf_files files;
     const tf_mem *mem;
     tf_file *lock;
@@ -37,7 +39,7 @@ struct tf_spool {
     tf_list_node *next; /* the first that was not taken */
     uint64_t durable;
     uint64_t segment_size;
-    uint64_t done_bytes; /* since the last release */
+    uint64_t done_bytes;   /* since the last release */
     uint64_t shrunk_bytes; /* of the log, after tf_spool_shrink */
     uint64_t damaged;
     uint64_t missing; /* see tf_spool_stats */
@@ -66,7 +68,7 @@ static entry *entry_new(tf_spool *spool, const tf_spool_message *message)
     *e = (entry){.number = message->number,
                  .sent_ms = message->sent_ms,
                  .expires_ms = message->expires_ms,
-                 .drop_at = message->drop_at,
+                 .dating = message->dating,
                  .cookie = message->cookie,
                  .client_id_len = message->client_id.len,
                  .meta_len = message->meta.len,
@@ -103,6 +105,28 @@ static void entry_free(tf_spool *spool, entry *e)
     }
     tf_list_remove(&e->in_spool);
     tf_free(spool->mem, e, e->size);
+}
+
+/* -- datings, in two fields that release 0.8 leaves zero and ignores ----------------------------------------------- */
+
+static void write_dating(const tf_spool *spool, tf_dating dating, tf_stored *out)
+{
+    if (dating.is_known) {
+        tf_writer w;
+        tf_wr_init(&w, out->origin.bytes, sizeof(out->origin.bytes));
+        tf_wr_u64(&w, (uint64_t)dating.skew_ms);
+        out->instance = spool->boot;
+    }
+}
+
+static tf_dating read_dating(const tf_spool *spool, const tf_stored *stored)
+{
+    tf_reader r;
+    tf_rd_init(&r, tf_slice_of(stored->origin.bytes, sizeof(stored->origin.bytes)));
+    const int64_t skew_ms = (int64_t)tf_rd_u64(&r);
+    const bool is_of_this_boot = spool->boot != 0 && stored->instance == spool->boot;
+    const bool is_valid = skew_ms > -TF_TIME_END_MS && skew_ms < TF_TIME_END_MS;
+    return is_of_this_boot && is_valid ? (tf_dating){skew_ms, true} : (tf_dating){0};
 }
 
 /* -- open ---------------------------------------------------------------------------------------------------------- */
@@ -156,7 +180,8 @@ static tf_err recover_one(tf_spool *spool, const tf_log_record *record)
                                 .client_id = m->client_id,
                                 .meta = m->meta,
                                 .body = m->body,
-                                .expires_ms = m->expires_ms};
+                                .expires_ms = m->expires_ms,
+                                .dating = read_dating(spool, m)};
     if (m->epoch != 0) {
         message.sent_ms = m->timestamp_ms;
     } else if (record->lsn <= progress->sent_to) {
@@ -282,7 +307,8 @@ tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_
         (void)tf_why(why, "out of memory");
         return TF_ERR_NOMEM;
     }
-    *spool = (tf_spool){.files = config->files, .mem = config->mem, .shrunk_bytes = SEGMENT_FIRST};
+    *spool =
+        (tf_spool){.files = config->files, .mem = config->mem, .boot = config->boot, .shrunk_bytes = SEGMENT_FIRST};
     tf_list_init(&spool->entries);
     spool->next = &spool->entries.head;
     tf_err err = config->is_locked ? TF_OK : take_lock(spool, why);
@@ -445,6 +471,7 @@ tf_err tf_spool_put(tf_spool *spool, const tf_spool_message *message, int64_t no
                                   .client_id = message->client_id,
                                   .meta = message->meta,
                                   .body = message->body}};
+    write_dating(spool, message->dating, &op.message);
     size_t bound = tf_record_bound(&op);
     tf_err err = reserve(spool, bound);
     if (err != TF_OK) {
@@ -561,7 +588,7 @@ static tf_spool_message message_of(const entry *e)
         .body = tf_slice_of(e->bytes + e->client_id_len + e->meta_len, e->body_len),
         .expires_ms = e->expires_ms,
         .sent_ms = e->sent_ms,
-        .drop_at = e->drop_at,
+        .dating = e->dating,
         .cookie = e->cookie,
     };
 }

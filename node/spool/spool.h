@@ -7,11 +7,13 @@
  * most its ack says `duplicate` then.
  *
  * Bytes on disk: a commit log (node/store/log/commit_log.h, one append a message: the LSN is its number, the epoch is 1 if it
- * could be sent at once) and the file of node/spool/spool_state.h. All messages that are not done are in memory, too: both are
+ * could be sent at once; with an expiry, the instance names the boot, and the origin begins with the big-endian skew of its
+ * dating) and the file of node/spool/spool_state.h. All messages that are not done are in memory, too: both are
  * bounded by bytes_max. Calls wait for the disk. One thread. */
 #ifndef TF_NODE_SPOOL_H
 #define TF_NODE_SPOOL_H
 
+#include "node/base/dating.h"
 #include "node/spool/spool_state.h"
 #include "node/store/log/files.h"
 #include "node/sys/why.h"
@@ -23,11 +25,12 @@ typedef struct tf_spool tf_spool;
 #define TF_SPOOL_BYTES_MAX ((uint64_t)4 << 30)
 
 typedef struct tf_spool_config {
-    tf_files files;      /* outlives the spool */
+    tf_files files; /* outlives the spool */
     const tf_mem *mem;
     const tf_rand *rand; /* used by open only */
     uint64_t bytes_max;  /* of the log's files; 0: TF_SPOOL_BYTES; from TF_SPOOL_BYTES_MIN to TF_SPOOL_BYTES_MAX */
     tf_spool_owner owner;
+    uint64_t boot;  /* only datings of this boot are recovered; 0: none */
     bool is_locked; /* the caller keeps other processes out */
 } tf_spool_config;
 
@@ -37,9 +40,9 @@ typedef struct tf_spool_message {
     tf_slice meta;
     tf_slice body;
     int64_t expires_ms; /* 0: never */
+    tf_dating dating;   /* of expires_ms */
     int64_t sent_ms;    /* out: it may have been sent, but not before this time; 0: it was not sent yet */
-    tf_time drop_at;    /* the caller's; kept only in memory, so 0 for a message of an earlier process */
-    uint64_t cookie;    /* likewise */
+    uint64_t cookie;    /* the caller's; kept only in memory, so 0 for a message of an earlier process */
 } tf_spool_message;
 
 /* TF_ERR_AGAIN: another process has it open; TF_ERR_PEER_REFUSED: it has another owner; TF_ERR_USAGE: it has a later
@@ -108,10 +111,10 @@ void tf_spool_done(tf_spool *spool, uint64_t number);
 TF_MUST_CHECK tf_err tf_spool_note(tf_spool *spool, bool durably);
 
 typedef struct tf_spool_stats {
-    size_t waiting;    /* durable and not done */
-    size_t unsynced;   /* put and not synced */
-    uint64_t damaged;  /* messages of an earlier process that cannot be read any more */
-    uint64_t bytes;    /* on disk */
+    size_t waiting;     /* durable and not done */
+    size_t unsynced;    /* put and not synced */
+    uint64_t damaged;   /* messages of an earlier process that cannot be read any more */
+    uint64_t bytes;     /* on disk */
     bool lost_owner;    /* the state file of a used spool did not say whose it is */
     bool lost_progress; /* nor which messages were answered */
     uint64_t missing;   /* with lost_progress: messages before the oldest segment, which count as answered */

@@ -5,6 +5,7 @@
 
 #include "handshake/negotiate.h"
 #include "node/lab/sim/support.h"
+#include "node/rpc/session_clock.h"
 #include "tests/fuzz/fuzz.h"
 
 #define NEW_SESSION 77u
@@ -16,7 +17,7 @@ static tf_hello take_config(tf_slice *input)
     uint8_t sets = tf_fuzz_u8(input);
     tf_hello_init(&hello);
     hello.versions[0] = 1 + (tf_fuzz_u8(input) & 1u);
-    hello.offer.features = (sets & 1u) != 0 ? TF_FEATURE_REVOKE | TF_FEATURE_PARTS : 0;
+    hello.offer.features = (sets & 1u) != 0 ? TF_FEATURE_REVOKE | TF_FEATURE_PARTS | TF_FEATURE_CLOCK : 0;
     hello.offer.leg.present = (sets & 1u) != 0;
     hello.offer.routes = (sets & 2u) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
     hello.offer.data = (tf_data_routes){(tf_routes)(sets >> 2 & 3u), (tf_routes)(sets >> 4 & 3u)};
@@ -99,6 +100,19 @@ static void run_hello(tf_slice payload, const tf_hello *ours, const tf_negotiate
     }
 }
 
+/* Any time that is accepted converts without overflow, and turns no expiry into "never". */
+static void use_time(uint64_t time_ms)
+{
+    static const int64_t times_ms[] = {1, 1700000000000, TF_TIME_END_MS - 1, INT64_MAX};
+    tf_session_clock clock = {0};
+    tf_session_clock_note(&clock, (int64_t)time_ms, TF_SECOND, 2 * TF_SECOND);
+    for (size_t i = 0; i < sizeof(times_ms) / sizeof(times_ms[0]); i++) {
+        const tf_dating present = tf_dating_at(3 * TF_SECOND, times_ms[1]);
+        TF_ASSERT(tf_session_clock_export(&clock, present, present, times_ms[i]) > 0);
+        TF_ASSERT(tf_session_clock_import(&clock, present, times_ms[i]) > 0);
+    }
+}
+
 static void run_welcome(tf_slice payload, const tf_hello *ours, const tf_negotiate_session *state)
 {
     tf_welcome welcome;
@@ -110,6 +124,7 @@ static void run_welcome(tf_slice payload, const tf_hello *ours, const tf_negotia
     if (tf_negotiate_accept(ours, &welcome, state, &agreed) == TF_OK) {
         TF_ASSERT(agreed.send_routes != 0 && agreed.receive_routes != 0);
         TF_ASSERT(((agreed.send_routes | agreed.receive_routes | agreed.routes) & ~ours->offer.routes) == 0);
+        use_time(agreed.time_ms);
         TF_ASSERT(agreed.peer_limits.max_message <= TF_MESSAGE_MAX);
         TF_ASSERT(agreed.peer_limits.max_in_flight <= agreed.peer_limits.max_results);
     }

@@ -15,6 +15,7 @@
 
 #define BLOCK 4096u
 #define SEALED 504u
+#define BOOT 77u
 #define RECORDS_MAX 12u
 #define MESSAGES_MAX 64u
 
@@ -96,6 +97,8 @@ static tf_store_op take_op(tf_slice *input)
     op.message.epoch = (what & 4u) != 0 ? 1 : 0;
     op.message.timestamp_ms = (int64_t)take_number(input);
     op.message.expires_ms = (int64_t)take_number(input);
+    op.message.instance = (uint64_t)op.message.expires_ms % 2 * BOOT;
+    memcpy(op.message.origin.bytes, &op.message.timestamp_ms, sizeof(op.message.timestamp_ms)); /* the dating */
     op.message.client_id = tf_fuzz_bytes(input, 1u + (tf_fuzz_u8(input) & 7u));
     op.message.meta = tf_fuzz_bytes(input, tf_fuzz_u8(input) & 7u);
     op.message.body = tf_fuzz_bytes(input, tf_fuzz_u8(input) & 31u);
@@ -144,6 +147,7 @@ static tf_spool *open_spool(tf_lossy_files *lossy)
                               .mem = tf_test_mem(),
                               .rand = tf_test_rand(5),
                               .bytes_max = TF_SPOOL_BYTES_MIN,
+                              .boot = BOOT,
                               .owner = {.channel = tf_slice_str(channel)}};
     memset(config.owner.identity.bytes, 7, TF_NODE_ID_LEN);
     memset(config.owner.relay.bytes, 7, TF_NODE_ID_LEN);
@@ -169,6 +173,8 @@ static void take_all(tf_spool *spool, held *out)
         TF_ASSERT(m.client_id.len >= 1 && m.client_id.len <= TF_CLIENT_ID_MAX && m.meta.len <= TF_META_MAX);
         TF_ASSERT(m.body.len <= TF_BODY_MAX && out->count < MESSAGES_MAX);
         TF_ASSERT(out->count == 0 || m.number > out->number[out->count - 1]);
+        TF_ASSERT(m.dating.is_known || m.dating.skew_ms == 0);
+        TF_ASSERT(tf_dating_deadline(m.dating, m.expires_ms) < (tf_time)TF_TIME_END_MS * 2 * TF_MS);
         out->number[out->count] = m.number;
         out->digest[out->count++] = XXH3_64bits_withSeed(m.body.data, m.body.len, m.client_id.data[0]);
         tf_spool_take(spool);

@@ -126,24 +126,4 @@ def test_spool_sets_nothing_aside_that_it_read_during_an_outage(world):
     assert json.loads(world.pub(relay.uri, "c", "--spool", "spool", "--json").succeeds())["seq"] == 3
 
 
-def test_r15_expiry_by_a_clock_that_is_behind_is_warned_of_once(world):
-    relay = start(world)
-    clock = machine.control(world)
-    for step, warnings in ((0, 0), (-DAY, 1)):
-        clock.stepped_s = step
-        _, err = world.pub(relay.uri, "c", "--expires", "1h", "--count", "3").ends(lib.OK)
-        assert err.count("behind the relay's") == warnings, err
-
-
-@lib.timed
-def test_corrected_clock_of_the_relay_causes_no_warning_about_expiry(world):
-    clock = machine.control(world)
-    clock.stepped_s = DAY
-    relay = start(world)
-    world.pub(relay.uri, "c", "ahead").succeeds()
-    clock.stepped_s = 0
-    err = world.pub(relay.uri, "c", "--expires", "1h", "corrected").ends(lib.OK)[1]
-    lib.check_unless_paused(err == "", 2, err)
-
-
 lib.main(globals())

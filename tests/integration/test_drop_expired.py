@@ -58,7 +58,7 @@ def test_spool_smaller_than_the_input_is_emptied_while_disconnected(world):
     check_outage(world, "--spool", world.path("spool"), "--spool-size", "4MiB")
 
 
-def test_later_run_drops_by_the_system_clock_and_sends_the_rest(world):
+def check_later_run(world, **changes):
     relay = stopped_relay(world)
     clock = machine.control(world)
     spool = ("--spool", world.path("spool"))
@@ -66,13 +66,22 @@ def test_later_run_drops_by_the_system_clock_and_sends_the_rest(world):
                          ("alive", ("--expires", "3h")):
         pub = world.pub(relay.uri, "c", body, "--connect-timeout", "50ms", *spool, *options)
         pub.ends(lib.UNREACHABLE)
-    clock.stepped_s = 2 * machine.HOUR
+    for name, value in changes.items():
+        setattr(clock, name, value)
     relay = world.relay(listen=relay.address)
     _, err = world.pub(relay.uri, "c", "fresh", "--drop-expired", *spool).ends(lib.OK)
     assert err == "twofold pub: dropped 2 expired messages in total\n"
     assert mirrors.cat(world, relay, name="c").succeeds() == b"lasting\nalive\nfresh\n" and head(world, relay) == 3
     world.pub(relay.uri, "c", *spool, stdin=b"").succeeds()
     assert head(world, relay) == 3
+
+
+def test_later_run_drops_by_elapsed_time_and_sends_the_rest(world):
+    check_later_run(world, passed_s=2 * machine.HOUR, stepped_s=-machine.DAY)
+
+
+def test_run_after_a_reboot_drops_by_the_system_clock_and_sends_the_rest(world):
+    check_later_run(world, stepped_s=2 * machine.HOUR, boot=1)
 
 
 def test_readings_still_arrive_fresh_when_they_exceed_the_rate_of_the_link(world):

@@ -14,7 +14,10 @@ static tf_hello full_hello(void)
     hello.version_count = 3;
     hello.versions[1] = 7;
     hello.versions[2] = TF_VERSION_MAX;
-    memcpy(hello.offer.software, "tw\xc3\xb6" "fold", 9);
+    memcpy(hello.offer.software,
+           "tw\xc3\xb6"
+           "fold",
+           9);
     hello.offer.features = TF_FEATURE_REVOKE;
     hello.offer.data = (tf_data_routes){TF_ROUTES_DATAGRAM, TF_ROUTES_STREAM};
     hello.offer.datagram = (tf_datagram_offer){UINT64_MAX, 1u << TF_CIPHER_CHACHA20_POLY1305, 65535, "h.example"};
@@ -75,7 +78,8 @@ START_TEST(hello_welcome_comes_back_as_it_was)
 {
     uint8_t buf[TF_FRAME_PAYLOAD_MAX];
     size_t len = 0;
-    tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}, true};
+    tf_welcome welcome = {
+        TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}, TF_TIME_END_MS - 1, true};
     tf_welcome back;
     welcome.offer.resume.session = 0; /* not in a WELCOME: the session has a key of its own */
     ck_assert_int_eq(tf_welcome_encode(&welcome, buf, sizeof(buf), &len), TF_OK);
@@ -83,8 +87,11 @@ START_TEST(hello_welcome_comes_back_as_it_was)
     ck_assert_uint_eq(back.version, welcome.version);
     ck_assert_uint_eq(back.generation, welcome.generation);
     ck_assert_uint_eq(back.session, welcome.session);
+    ck_assert_uint_eq(back.time_ms, welcome.time_ms);
     ck_assert(back.is_store_down);
     assert_same_offer(&back.offer, &welcome.offer);
+    welcome.time_ms++;
+    ck_assert_int_eq(tf_welcome_judge(&welcome), TF_ERR_PEER_SYNTAX);
 }
 END_TEST
 
@@ -95,7 +102,7 @@ START_TEST(hello_store_id_is_one_optional_key_of_16_bytes)
     uint8_t buf[2048];
     size_t plain_len = 0;
     size_t len = 0;
-    tf_welcome welcome = {1, 1, 1, full_hello().offer, {0}, false};
+    tf_welcome welcome = {1, 1, 1, full_hello().offer, {0}, 0, false};
     tf_welcome back;
     ck_assert_int_eq(tf_welcome_encode(&welcome, plain, sizeof(plain), &plain_len), TF_OK);
     welcome.store_id[TF_STORE_ID_LEN - 1] = 7;
@@ -164,12 +171,13 @@ START_TEST(hello_welcome_out_of_bounds_is_not_written)
     uint8_t buf[2048];
     size_t len = 0;
     for (size_t i = 0; i < 4; i++) {
-        tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}, false};
+        tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}, 0, false};
         welcome.offer.resume.session = 0;
         welcome.version = i == 1 ? 0 : welcome.version;
         welcome.offer.datagram.ciphers = i == 2 ? 0 : welcome.offer.datagram.ciphers; /* no cipher that is known */
         welcome.offer.keepalive_ms = i == 3 ? 0 : welcome.offer.keepalive_ms;
-        ck_assert_msg(tf_welcome_encode(&welcome, buf, sizeof(buf), &len) == (i == 0 ? TF_OK : TF_ERR_USAGE), "row %zu", i);
+        ck_assert_msg(tf_welcome_encode(&welcome, buf, sizeof(buf), &len) == (i == 0 ? TF_OK : TF_ERR_USAGE), "row %zu",
+                      i);
     }
 }
 END_TEST
@@ -327,7 +335,8 @@ END_TEST
 START_TEST(hello_limit_beyond_32_bits_is_the_largest)
 {
     tf_hello hello;
-    ck_assert_int_eq(decode_text("{" LEAST ", \"limits\": {\"window_bytes\": 4294967296, \"max_refs\": 99}}", &hello), TF_OK);
+    ck_assert_int_eq(decode_text("{" LEAST ", \"limits\": {\"window_bytes\": 4294967296, \"max_refs\": 99}}", &hello),
+                     TF_OK);
     ck_assert_uint_eq(hello.offer.limits.window_bytes, UINT32_MAX);
     ck_assert_uint_eq(hello.offer.limits.max_refs, 99);
     ck_assert_uint_eq(hello.offer.limits.max_results, TF_RESULTS_MAX);
@@ -397,7 +406,7 @@ START_TEST(hello_map_that_is_malformed_is_refused)
 END_TEST
 
 #define WELCOME_OF(version, generation, session)                                                                       \
-    "{\"routes\": [\"stream\"], \"instance\": 5, \"version\": " version ", \"generation\": " generation                   \
+    "{\"routes\": [\"stream\"], \"instance\": 5, \"version\": " version ", \"generation\": " generation                \
     ", \"session\": " session "}"
 
 START_TEST(hello_welcome_that_is_malformed_is_refused)

@@ -9,13 +9,15 @@
 #include "node/api/error.h"
 #include "node/api/text_calls.h"
 #include "node/base/name.h"
+#include "node/runtime/remote.h"
 #include "node/sys/thread_start.h"
 #include "proto/mp.h"
 
 struct tf_async {
     tf_mailbox *mailbox;
     pthread_t thread;
-    tf_event *event; /* the one that was pulled last */
+    char gap_text[TF_WHY_MAX]; /* that `event` may borrow */
+    tf_event *event;           /* the one that was pulled last */
     _Atomic uint64_t exports;
 };
 
@@ -95,10 +97,25 @@ tf_err tf_async_open(tf_async **out, const char *uri, const tf_async_request *re
     return err;
 }
 
+/* The message has expired before the program came for it. */
+static void show_expired(tf_async *client, const tf_async_result *result)
+{
+    tf_node_event gap = tf_expired_gap(&result->event);
+    gap.text = tf_async_gap_text(&gap, client->gap_text);
+    tf_fields_set_async(client->event, &gap, &(tf_async_fields){.type = TF_EVENT_GAP});
+    if (result->fields.history != 0) {
+        (void)tf_async_done(client, result->fields.history, result->event.seq);
+    }
+}
+
 /* False: it is a call whose timeout has passed before the program came for it. */
 static bool show(tf_async *client, const tf_async_result *result)
 {
     tf_async_fields fields = result->fields;
+    if (tf_deadline_has_passed(result->event.deadline)) {
+        show_expired(client, result);
+        return true;
+    }
     if (result->deadline != TF_NEVER) {
         const tf_time now = tf_edge_now();
         if (result->deadline < now + TF_MS) {

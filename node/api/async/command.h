@@ -2,6 +2,7 @@
 #ifndef TF_NODE_API_ASYNC_COMMAND_H
 #define TF_NODE_API_ASYNC_COMMAND_H
 
+#include "node/base/dating.h"
 #include "node/base/list.h"
 #include "node/twofold.h"
 
@@ -38,6 +39,7 @@ typedef struct tf_async_command {
     uint64_t cookie;
     tf_time deadline;
     int64_t expires_ms; /* a ttl counts from the call, however long the message then waits */
+    tf_dating dating;   /* of expires_ms */
     uint64_t count;
     uint64_t history;
     uint64_t seq;

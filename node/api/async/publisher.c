@@ -37,6 +37,7 @@ tf_err tf_async_publish_prepare(tf_async_command *command)
     err = err != TF_OK ? err : tf_named_read(command->options, tf_async_send_option_table, &waits);
     if (err == TF_OK) {
         command->expires_ms = send.args.expires_ms;
+        command->dating = send.dating;
         command->waits_for_room = waits.number != 0;
     }
     return err;
@@ -96,6 +97,7 @@ static tf_err give_to_node(tf_peer *peer, const tf_async_command *command, uint6
     tf_named_send named;
     const tf_err err = tf_named_send_read(&named, body_of(command), command->options);
     named.args.expires_ms = command->expires_ms;
+    named.dating = command->dating;
     named.args.cookie = cookie;
     return err != TF_OK ? err : tf_peer_send_checked(peer, command->name, command->options, &named);
 }

@@ -1,5 +1,6 @@
 #include "node/api/async/result.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -83,4 +84,19 @@ tf_async_reason tf_async_reason_of(tf_async_failure failure)
 tf_async_failure tf_async_reason_view(const tf_async_reason *reason)
 {
     return tf_async_failure_of(reason->code, reason->text);
+}
+
+tf_slice tf_async_gap_text(const tf_node_event *gap, char text[TF_WHY_MAX])
+{
+    if (tf_slice_eq(gap->code, tf_slice_str("epoch"))) {
+        (void)tf_why(text, "its history has changed, as after a restore, so messages may be missing or repeated");
+    } else if (gap->seq == gap->first + 1) {
+        (void)tf_why(text, "message %" PRIu64 " was skipped: %s", gap->first, tf_quote(gap->code).text);
+    } else if (gap->seq > gap->first) {
+        (void)tf_why(text, "messages %" PRIu64 " to %" PRIu64 " were skipped: %s", gap->first, gap->seq - 1,
+                     tf_quote(gap->code).text);
+    } else {
+        (void)tf_why(text, "messages may be missing: %s", tf_quote(gap->code).text);
+    }
+    return tf_slice_str(text);
 }

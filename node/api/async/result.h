@@ -17,6 +17,9 @@ typedef struct tf_async_result {
 /* Copies an event, or an empty one for NULL, and gives it the program's type and cookie. NULL: no memory. */
 tf_async_result *tf_async_result_new(int type, uint64_t cookie, const tf_node_event *from);
 
+/* Writes a text for the gap that a program can log as it is. */
+tf_slice tf_async_gap_text(const tf_node_event *gap, char text[TF_WHY_MAX]);
+
 /* Borrowed texts. */
 typedef struct tf_async_failure {
     tf_slice code;

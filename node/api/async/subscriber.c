@@ -266,21 +266,10 @@ static tf_async_history *history_of(tf_async_subscriber *subscriber, const feed 
     return tf_async_histories_find(&subscriber->histories, &f->histories, tf_fields_channel_of(event));
 }
 
-/* Gives the gap a text that a program can log as it is. */
 static void deliver_gap(tf_async_subscriber *subscriber, feed *f, tf_node_event gap)
 {
     char text[TF_WHY_MAX];
-    if (tf_slice_eq(gap.code, tf_slice_str("epoch"))) {
-        (void)tf_why(text, "its history has changed, as after a restore, so messages may be missing or repeated");
-    } else if (gap.seq == gap.first + 1) {
-        (void)tf_why(text, "message %" PRIu64 " was skipped: %s", gap.first, tf_quote(gap.code).text);
-    } else if (gap.seq > gap.first) {
-        (void)tf_why(text, "messages %" PRIu64 " to %" PRIu64 " were skipped: %s", gap.first, gap.seq - 1,
-                     tf_quote(gap.code).text);
-    } else {
-        (void)tf_why(text, "messages may be missing: %s", tf_quote(gap.code).text);
-    }
-    gap.text = tf_slice_str(text);
+    gap.text = tf_async_gap_text(&gap, text);
     deliver(subscriber, f, &gap, 0);
 }
 
