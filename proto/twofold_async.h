@@ -44,8 +44,8 @@ enum {
 /* == Connection ==================================================================================================== */
 
 /* Starts a client, with the URI and options of tf_relay_connect. The outcome, with the node's "id", comes when the relay
- * is reached. If that request fails, or the relay later refuses the key, the client stops. With the option
- * stop_when_refused set to no, it keeps dialling after a refusal.
+ * is reached. If that request fails, the client stops. If the relay refuses a key that it has
+ * accepted before, the client keeps dialling, unless stop_when_refused is yes.
  *   wait      no (default with a spool): the outcome comes without the relay
  *   warnings  yes: also report TF_EVENT_WARNING
  * A relay "local" that does not run is an error, unless there is a timeout or the client does not wait.

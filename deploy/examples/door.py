@@ -65,6 +65,8 @@ def lend(relay: twofold.Connection, door: str, name: str, seconds: str) -> None:
             return bytes(relay.call(door, method, timeout=TIMEOUT if left is None else min(left, TIMEOUT)))
         except twofold.Timeout:
             raise twofold.Refused("no_answer", "the vehicle did not answer in time") from None
+        except twofold.Refused as error:  # this handler has done nothing else, so the door's code holds
+            raise twofold.Refused(error.code, error.message) from None
 
     duration = float(seconds)
     loan = relay.export(forward, concurrency=1, on_drop=returned.set)

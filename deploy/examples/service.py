@@ -28,7 +28,7 @@ async def main(key: str, uri: str, pattern: str) -> None:
 
     async with twofold.aio.connect(uri, identity=key) as relay, relay.serve("latest", answer) as server:
         print("serving", flush=True)
-        await asyncio.gather(collect(), server.wait())  # wait() raises an error if the relay withdraws the name
+        await asyncio.gather(collect(), server.wait())  # wait() raises an error if another key gets the name
 
 
 if __name__ == "__main__":

@@ -29,8 +29,8 @@ func Spool(directory string) Option { return With("spool", directory) }
 // NoWait lets Connect return before the relay is reached.
 func NoWait() Option { return With("wait", "no") }
 
-// KeepDialling makes a connection treat a refusal of its key as an outage, instead of stopping for
-// good. Connect then waits through a refusal too.
+// KeepDialling makes Connect wait for a relay that refuses the key. Once connected, a client always
+// treats a refusal as an outage, unless it has With("stop_when_refused", "yes").
 func KeepDialling() Option { return With("stop_when_refused", "no") }
 
 // OnState gives Connect a function that is told of each change of the connection's State.
@@ -74,8 +74,8 @@ func Expires(at time.Time) Option { return With("expires_ms", strconv.FormatInt(
 // Priority sets how the channel of a publish shares a slow link: "high", "normal" or "low".
 func Priority(class string) Option { return With("priority", class) }
 
-// WaitForRoom makes PublishAsync block while its channel's queue is full, instead of failing with
-// "overloaded". The message keeps its place in the order. It needs libtwofold 0.8.
+// WaitForRoom makes Publish wait while its channel's queue is full, as PublishAsync does, instead of
+// failing with "overloaded".
 func WaitForRoom() Option { return With("wait_for_room", "yes") }
 
 // Receipt makes a publish wait for every route, and fill in Ack.Receipt.

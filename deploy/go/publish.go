@@ -3,9 +3,12 @@ package twofold
 // #include "library.h"
 import "C"
 
-import "context"
+import (
+	"context"
+	"strings"
+)
 
-// With WaitForRoom, this many bytes go ahead without the library's word that they have room.
+// This many bytes of PublishAsync go ahead without the library's word that they have room.
 // Otherwise each message would take two thread switches, and a sync of its own in a spool.
 const (
 	aheadMax     = 1 << 20
@@ -35,7 +38,7 @@ type Pending struct {
 // A publication is the listener of a PublishAsync.
 type publication struct {
 	Pending
-	onRoom func() // nil without WaitForRoom, and once it was called
+	onRoom func() // nil if it does not wait for room, and once it was called
 }
 
 func (p *publication) take(e *event) {
@@ -75,9 +78,9 @@ func (r *Relay) Publish(ctx context.Context, channel string, body []byte, option
 }
 
 // PublishAsync copies the body and starts a publish, which lasts no longer than the context.
-// A channel's messages keep the order of their calls. Once 64 MiB of them wait, further ones fail
-// with "overloaded", unless they have the option WaitForRoom. If the program does not call Wait,
-// Flush or Close reports a failure.
+// A channel's messages keep the order of their calls. Once 64 MiB of them wait, it blocks until
+// there is room or the context ends. With("wait_for_room", "no") makes it fail with "overloaded"
+// instead. If the program does not call Wait, Flush or Close reports a failure.
 func (r *Relay) PublishAsync(ctx context.Context, channel string, body []byte, options ...Option) *Pending {
 	p := &publication{Pending: Pending{newFuture(readAck), &claim{failures: &r.failures}}}
 	if !waitsForRoom(options) {
@@ -90,7 +93,7 @@ func (r *Relay) PublishAsync(ctx context.Context, channel string, body []byte, o
 		close(room)
 	}
 	mustWait := r.ahead.Add(size) > aheadMax
-	r.submit(ctx, publishCommand(channel, body, options), p)
+	r.submit(ctx, publishCommand(channel, body, append([]Option{WaitForRoom()}, options...)), p)
 	if mustWait {
 		<-room
 	}
@@ -101,14 +104,15 @@ func publishCommand(channel string, body []byte, options []Option) command {
 	return command{verb: C.VERB_PUBLISH, texts: [2]string{channel}, options: wordsOf(options), data: body}
 }
 
-// waitsForRoom needs no look at the value: without the library's event, the outcome ends the wait.
+// waitsForRoom reads the option as the library does.
 func waitsForRoom(options []Option) bool {
+	waits := true
 	for _, option := range options {
-		if option.name == WaitForRoom().name {
-			return true
+		if strings.ReplaceAll(option.name, "-", "_") == WaitForRoom().name {
+			waits = option.value != "no" && option.value != "false" && option.value != "0"
 		}
 	}
-	return false
+	return waits
 }
 
 // Flush waits until the relay has answered all earlier publishes, or until the spool is empty.

@@ -61,7 +61,7 @@ export interface LibraryOptions {
   sessionTimeout?: Duration;
   spoolMove?: boolean;
   spoolSize?: Size;
-  /** With false, the default with a spool, a refusal of the key is an outage. Otherwise the client stops for good. */
+  /** Whether a refusal of the key stops the client. By default, it does only before the first connection, and without a spool. */
   stopWhenRefused?: boolean;
   store?: string | false;
   storeBytes?: Size;

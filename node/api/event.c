@@ -4,6 +4,7 @@
 
 #include "node/base/bridge_id.h"
 #include "node/rpc/calls.h"
+#include "node/runtime/node_objects.h"
 #include "node/sys/fingerprint.h"
 #include "paths/link_receipt.h"
 #include "proto/twofold_async.h"
@@ -120,6 +121,7 @@ static void decode_rejection(tf_event *event)
     tf_rejection rejection = {.code = tf_slice_str("rejected")}; /* of one that does not have the standard form */
     tf_err err = tf_rejection_read(event->of.data, &rejection);
     event->is_rejection = true;
+    event->async.sent = event->of.type == TF_EVENT_SETTLED && tf_call_may_have_run(event->of.data);
     event->status = err == TF_OK && rejection.has_status ? rejection.status : 0;
     event->bytes[FIELD_code] = rejection.code;
     event->bytes[FIELD_text] = rejection.message;

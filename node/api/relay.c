@@ -30,7 +30,7 @@ struct tf_relay {
     tf_relay_thread *thread;
     tf_target uri;
     tf_connect_options options;
-    bool is_stopped;   /* the relay refused the key; the next call dials again */
+    bool is_stopped;   /* dialling has stopped, and the next call starts it again */
     tf_event *failure; /* why the thread last found it stopped */
     bool has_failure;
     atomic_bool is_interrupted;
@@ -101,6 +101,16 @@ static void log_refusal(tf_relay *relay, const tf_node_event *refusal)
     tf_log_tick(relay->log, tf_edge_now());
     tf_log_write_by_cause(relay->log, TF_LOG_WARN, "publish_refused", channel, fields,
                           sizeof(fields) / sizeof(fields[0]));
+}
+
+/* Calls wait through a refusal of the key, which unlike an outage needs a person. */
+static void log_refused_key(void *context, const tf_wait *wait)
+{
+    tf_relay *relay = context;
+    if (wait->cause == TF_WAIT_REFUSED && tf_peer_is_key_refused(relay->peer) && open_log(relay)) {
+        tf_log_tick(relay->log, tf_edge_now());
+        TF_LOG(relay->log, TF_LOG_WARN, "key_refused", NULL, tf_log_bytes("reason", wait->text));
+    }
 }
 
 /* A message that is gone matters more than those that a spool still holds, so it stays the one to report. */
@@ -374,6 +384,8 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
     err = err != TF_OK ? err : tf_named_check(options, tables);
     relay->log_level = err != TF_OK ? TF_LOG_WARN : tf_node_log_level(options);
     err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options, &name);
+    relay->options.waiting = log_refused_key;
+    relay->options.user = relay;
     err = err != TF_OK ? err : tf_target_read(&relay->uri, uri, true, key);
     err = err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
     if (err == TF_OK) {
@@ -867,6 +879,17 @@ static tf_err fail_call(const tf_relay *relay, const char *object)
     return tf_fail(TF_ERR_TIMEOUT, "timed out: %s: %s", object, tf_event_text(relay->result, "text"));
 }
 
+/* For a call that has failed without an answer. The result then tells only whether it may have run. */
+static void withdraw_call(tf_relay *relay, tf_local promise)
+{
+    tf_async_fields fields = {.type = TF_EVENT_SETTLED};
+    if (promise != TF_LOCAL_NONE) {
+        fields.sent = !tf_peer_cancel_call(relay->peer, promise);
+        tf_node_drop(relay->node, promise);
+    }
+    tf_fields_set_async(relay->result, &(tf_node_event){.type = TF_EVENT_SETTLED}, &fields);
+}
+
 static tf_err call(tf_relay *relay, const char *object, const char *method, const void *args, size_t len,
                    int timeout_ms)
 {
@@ -879,12 +902,11 @@ static tf_err call(tf_relay *relay, const char *object, const char *method, cons
     while (err == TF_OK && (event.type != TF_EVENT_SETTLED || event.local != promise)) {
         err = pull(relay, &event);
     }
-    if (err == TF_OK) {
-        err = keep_result(relay, &event);
-    } else if (promise != TF_LOCAL_NONE) {
-        (void)tf_peer_cancel_call(relay->peer, promise);
-        tf_node_drop(relay->node, promise);
+    if (err != TF_OK) {
+        withdraw_call(relay, promise);
+        return err;
     }
+    err = keep_result(relay, &event);
     return err == TF_OK && event.resolution == TF_RESOLUTION_REJECTION ? fail_call(relay, object) : err;
 }
 

@@ -230,6 +230,20 @@ bool tf_client_cancel_call(tf_client *client, tf_time now, tf_local promise)
     return true;
 }
 
+bool tf_client_call_may_have_run(tf_slice rejection)
+{
+    /* An answer can be too large, or overflow a queue on its way back. A handler may pass the last three on. */
+    const tf_slice undecided[] = {
+        tf_slice_str("disconnected"),      tf_slice_str("unknown"), tf_slice_str("failed"),    tf_slice_str("internal"),
+        tf_slice_str("message_too_large"), tf_slice_str("timeout"), tf_slice_str("cancelled"), tf_slice_str("closed")};
+    for (size_t i = 0; i < sizeof(undecided) / sizeof(undecided[0]); i++) {
+        if (tf_router_has_code(rejection, undecided[i])) {
+            return true;
+        }
+    }
+    return tf_slice_eq(rejection, tf_code_rejection(TF_CODE_OVERLOADED));
+}
+
 bool tf_client_has_calls(const tf_client *client)
 {
     return client->calls != NULL && client->calls->by_promise.count > 0;

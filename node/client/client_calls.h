@@ -22,6 +22,8 @@ typedef struct tf_named_call {
 TF_MUST_CHECK tf_err tf_client_call(tf_client *client, tf_time now, const tf_named_call *call, tf_local *promise);
 /* Rejects the call with that promise as "cancelled". False: it neither waits here nor is deferred. */
 bool tf_client_cancel_call(tf_client *client, tf_time now, tf_local promise);
+/* False if this rejection shows that the call never started, or if it is one that its handler has chosen. */
+bool tf_client_call_may_have_run(tf_slice rejection);
 
 /* -- for the other files of the client -- */
 

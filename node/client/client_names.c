@@ -1,6 +1,9 @@
-/* What is published at the peer: said again in each session, until it is withdrawn or refused. */
+/* The names that are published at the peer: again in each session, and again when a withdrawn write right returns. */
+#include "node/base/backoff.h"
 #include "node/base/name.h"
 #include "node/client/client_internal.h"
+
+#define LOST_PAUSE_MIN TF_SECOND /* an operator needs longer than this to restore a right */
 
 typedef enum name_state {
     NAME_WANTED,    /* to be said */
@@ -17,6 +20,11 @@ typedef struct named {
     bool again;     /* it has changed since it was said */
     bool was_said;  /* in any session */
     bool held;
+    bool was_accepted; /* since the application last published it */
+    bool is_lost;      /* the peer has taken it back, for want of a right */
+    bool
+        is_probing; /* its request is a lookup: publishing a lost name would take it from a newer server with this key */
+    tf_time lost_at;
     tf_local object;
     tf_local hosted;  /* the object that the peer may have under the name, if this node hosts it */
     tf_time retry_at; /* not before */
@@ -61,6 +69,11 @@ static bool is_hosted(const tf_client *client, tf_local object)
     return tf_hub_object_user(client->rpc, object, &user);
 }
 
+static bool is_object_deleted(const named *name)
+{
+    return name->hosted != TF_LOCAL_NONE && !is_hosted(name->client, name->hosted);
+}
+
 static void note_host(named *name)
 {
     name->hosted = is_hosted(name->client, name->object) ? name->object : TF_LOCAL_NONE;
@@ -68,6 +81,7 @@ static void note_host(named *name)
 
 static void forget(named *name)
 {
+    tf_client_request_forget(&name->request);
     let_go(name);
     tf_list_remove(&name->in_names);
     name->client->name_count--;
@@ -83,6 +97,7 @@ static void want(named *name)
         return;
     }
     name->state = NAME_WANTED;
+    name->is_probing = false;
     name->retry_at = 0;
     if (client->conn != NULL) {
         tf_hub_wake(client->conn);
@@ -128,6 +143,8 @@ tf_err tf_client_publish(tf_client *client, tf_time now, tf_slice name, tf_local
     known->object = object;
     known->held = held;
     known->withdrawn = false;
+    known->was_accepted = false;
+    known->is_lost = false;
     if (!known->was_said) {
         note_host(known);
     }
@@ -141,7 +158,7 @@ tf_err tf_client_publish(tf_client *client, tf_time now, tf_slice name, tf_local
  * instances (C18). A request without an effect takes its place, and the answer shows that the deletion has arrived. */
 static bool has_ended_with_object(const named *name)
 {
-    return name->withdrawn && name->hosted != TF_LOCAL_NONE && !is_hosted(name->client, name->hosted);
+    return name->withdrawn && is_object_deleted(name);
 }
 
 static tf_err say(named *name)
@@ -151,6 +168,7 @@ static tf_err say(named *name)
     tf_client *client = name->client;
     tf_wr_init(&w, bytes, sizeof(bytes));
     const bool has_ended = has_ended_with_object(name);
+    const tf_slice method = name->is_probing ? tf_slice_str("lookup") : tf_slice_str("publish");
     if (has_ended) {
         tf_args_refs_write(&w, &(tf_args_refs){.limit = 1});
     } else {
@@ -159,10 +177,10 @@ static tf_err say(named *name)
     TF_ASSERT(tf_wr_ok(&w));
     tf_mention object = {name->object, TF_REF_OBJECT};
     tf_router_send send = {.target = tf_session_peer_root(client->conn->session),
-                           .method = tf_slice_str(has_ended ? "refs" : "publish"),
+                           .method = has_ended ? tf_slice_str("refs") : method,
                            .args = tf_slice_of(bytes, tf_wr_len(&w)),
                            .refs = &object,
-                           .ref_count = name->withdrawn ? 0 : 1,
+                           .ref_count = name->withdrawn || name->is_probing ? 0 : 1,
                            .want_result = true};
     tf_err err = tf_session_expect_calls(client->conn->session, client->rpc->now);
     err = err != TF_OK ? err : tf_client_request(client, &name->request, &send);
@@ -170,7 +188,7 @@ static tf_err say(named *name)
         name->state = NAME_REQUESTED;
         name->again = false;
         name->was_said = true;
-        if (!name->withdrawn) {
+        if (!name->withdrawn && !name->is_probing) {
             note_host(name);
         }
     }
@@ -204,7 +222,7 @@ static tf_err tell(const named *name, tf_client_event_type type, const tf_result
     if (note == NULL) {
         return TF_ERR_NOMEM;
     }
-    *note = (tf_note){.event = {.type = type, .channel = SIZE_MAX}, .size = size};
+    *note = (tf_note){.event = {.type = type, .channel = SIZE_MAX, .retryable = why->retryable}, .size = size};
     uint8_t *at = (uint8_t *)(note + 1);
     note->event.name = tf_keep(&at, name_of(name));
     note->event.code = tf_keep(&at, why->code);
@@ -231,33 +249,86 @@ void tf_client_withdraw(tf_client *client, tf_time now, tf_slice name)
     }
     let_go(known);
     known->withdrawn = true;
-    if (known->was_said || client->conn != NULL || withdrawn(known) != TF_OK) {
+    const bool is_unknown_to_peer = known->is_probing || (!known->was_said && client->conn == NULL);
+    if (!is_unknown_to_peer || withdrawn(known) != TF_OK) {
         want(known);
     }
+}
+
+static void probe_later(named *name)
+{
+    const tf_rpc *rpc = name->client->rpc;
+    name->state = NAME_WANTED;
+    name->is_probing = true;
+    name->retry_at =
+        rpc->now + LOST_PAUSE_MIN + tf_backoff_resend(rpc->now - name->lost_at, 0, rpc->hash_key ^ rpc->now);
+    tf_client_wake_at(name->client, name->retry_at);
+}
+
+static void probed(named *name, bool may_be_free)
+{
+    if (is_object_deleted(name)) {
+        forget(name);
+    } else if (may_be_free) {
+        want(name);
+    } else {
+        probe_later(name);
+    }
+}
+
+/* Only the first refusal of a series is reported. */
+static tf_err lose(named *name, const tf_result_refusal *refusal)
+{
+    if (!name->is_lost) {
+        const tf_result_refusal loss = {.code = refusal->code, .message = refusal->message, .retryable = true};
+        const tf_err err = tell(name, TF_CLIENT_PUBLISH_REFUSED, &loss);
+        if (err != TF_OK) {
+            return err;
+        }
+        name->is_lost = true;
+        name->lost_at = name->client->rpc->now;
+    }
+    probe_later(name);
+    return TF_OK;
 }
 
 tf_err tf_client_name_answered(tf_request *request)
 {
     named *name = TF_CONTAINER(request, named, request);
     name->state = NAME_DONE;
+    if (name->is_probing && !name->again) {
+        probed(name, false);
+        return TF_OK;
+    }
+    name->is_lost = false;
     if (name->again) {
         want(name); /* what was said is not what is wanted by now */
         return TF_OK;
     }
+    name->was_accepted = true;
     return name->withdrawn ? withdrawn(name) : tell(name, TF_CLIENT_PUBLISHED, NULL);
 }
 
 tf_err tf_client_name_refused(tf_request *request, const tf_result_refusal *refusal)
 {
     named *name = TF_CONTAINER(request, named, request);
+    const tf_refusal code = tf_refusal_find(refusal->code);
     name->state = NAME_WANTED;
+    if (name->is_probing && !name->again) { /* serving does not need the read right that a lookup does */
+        probed(name, code == TF_REFUSAL_NOT_FOUND || code == TF_REFUSAL_FORBIDDEN);
+        return TF_OK;
+    }
     if (refusal->retryable || name->again) {
+        name->is_probing = false;
         name->retry_at = refusal->retryable ? tf_client_retry_at(name->client, refusal) : 0;
         tf_client_wake_at(name->client, name->retry_at);
         return TF_OK;
     }
     if (name->withdrawn) {
         return withdrawn(name); /* the peer had lost it, or gave it to somebody else */
+    }
+    if (name->was_accepted && code == TF_REFUSAL_FORBIDDEN) {
+        return lose(name, refusal);
     }
     tf_err err = tell(name, TF_CLIENT_PUBLISH_REFUSED, refusal);
     if (err == TF_OK) {
@@ -288,6 +359,7 @@ void tf_client_names_reset(tf_client *client)
     for (tf_list_node *node = client->names.head.next; node != &client->names.head; node = node->next) {
         named_at(node)->state = NAME_WANTED;
         named_at(node)->again = false;
+        named_at(node)->is_probing = named_at(node)->is_lost && !named_at(node)->withdrawn;
         named_at(node)->retry_at = 0;
     }
 }

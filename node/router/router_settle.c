@@ -42,14 +42,22 @@ static void release_held(tf_router *r, tf_record *promise)
     }
 }
 
+static bool denies_start(const tf_value *value)
+{
+    const tf_slice codes[] = {tf_slice_str(TF_CALL_EXPIRED), tf_slice_str("cancelled"), tf_slice_str("not_found"),
+                              tf_slice_str("forbidden"),     tf_slice_str("draining"),  tf_slice_str("unavailable")};
+    for (size_t i = 0; value->kind == TF_RESOLUTION_REJECTION && i < sizeof(codes) / sizeof(codes[0]); i++) {
+        if (tf_router_has_code(value->data, codes[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A call that the application has answered did start, so it must not inherit a code that invites a safe retry. */
 static tf_value *inherited_value(const tf_router *r, const tf_record *result, tf_value *value)
 {
-    const bool denies_start =
-        value->kind == TF_RESOLUTION_REJECTION &&
-        (tf_router_has_code(value->data, tf_slice_str(TF_CALL_EXPIRED)) ||
-         tf_router_has_code(value->data, tf_slice_str("cancelled")));
-    return result->is_own && denies_start ? tf_refs_standard(&r->refs, TF_CODE_FAILED) : value;
+    return result->is_own && denies_start(value) ? tf_refs_standard(&r->refs, TF_CODE_FAILED) : value;
 }
 
 /* The source is idle at most, and stays until somebody takes the idle records. */
@@ -73,7 +81,8 @@ static void follow(tf_router *r, tf_record *record)
         tf_router_defer_answers(r, record);
     }
     record->is_settling = false; /* until now nobody was told (tf_session_note_named) */
-    if (record->state == TF_RECORD_LIVE) { /* a result whose message has gone to its decider: what waited for that goes there */
+    if (record->state ==
+        TF_RECORD_LIVE) { /* a result whose message has gone to its decider: what waited for that goes there */
         return;
     }
     if (record->kind == TF_REF_PROMISE) {

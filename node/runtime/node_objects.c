@@ -125,7 +125,8 @@ tf_err tf_peer_start_call(tf_peer *peer, const tf_peer_message *message, tf_loca
         return TF_ERR_USAGE;
     }
     const tf_time now = tf_edge_now();
-    const tf_named_call call = {message->name, send_of(&message->call, now, message->timeout), message->outlasts_server};
+    const tf_named_call call = {message->name, send_of(&message->call, now, message->timeout),
+                                message->outlasts_server};
     return done(tf_peer_node(peer), tf_client_call(tf_peer_client(peer), now, &call, result));
 }
 
@@ -136,6 +137,11 @@ bool tf_peer_cancel_call(tf_peer *peer, tf_local promise)
     }
     (void)done(tf_peer_node(peer), TF_OK);
     return true;
+}
+
+bool tf_call_may_have_run(tf_slice rejection)
+{
+    return tf_client_call_may_have_run(rejection);
 }
 
 bool tf_node_can_pass(const tf_node *node, tf_local local)

@@ -250,9 +250,9 @@ def test_withdrawn_right_ends_a_subscription_until_it_returns(world):
     client.finish()
 
 
-def test_client_recovers_when_its_key_is_allowed_again(world):
+def test_client_that_stops_when_refused_recovers_at_its_next_call(world):
     relay = world.relay()
-    client = connect(world, relay.uri + "?redial-max=1s")
+    client = connect(world, relay.uri + "?redial-max=1s", "stop_when_refused", "yes")
     client.do("subscribe", "news")
     relay.kill()
     relay = world.relay(listen=relay.address, allow=("sub",))

@@ -37,7 +37,7 @@ def test_queued_messages_are_sent_while_the_program_pauses(world):
 
 def test_idle_client_reconnects_and_a_polling_one_learns_of_a_refused_key(world):
     relay = world.relay()
-    client = connect(world, relay.uri + "?redial-max=1s")
+    client = connect(world, relay.uri + "?redial-max=1s", "stop_when_refused", "yes")
     client.do("subscribe", "c")
     client.do("fork", "exec")
     relay.kill()

@@ -36,9 +36,8 @@ RIGHTS = "".join(f'[channel "{name}"]\nread = any\nwrite = any\nmanage = any\n' 
 # Each is a row of "Differences between the clients" in the manual.
 DIFFERENCES = {
     "A publish fails, and nobody reads its outcome": {"node"},
-    "The relay refuses the key, and later accepts it": {"c"},
+    "The client has stopped after a refusal of its key": {"c"},
     "An outage lasts two seconds": {"c"},
-    "A subscription's close reaches its timeout": {"python", "aio"},
     "`done` after a takeover": {"c"},
     "A message never gets its `done`": {"c"},
     "Many publishes wait for a spool": {"c"},
@@ -290,25 +289,64 @@ def failed_sync_fails_the_burst(world, _network, language):
     assert client.fails("stream", "news", 20, 1) == "io sent"
 
 
-def test_refusal_is_final_unless_the_client_keeps_dialling(world):
+def test_client_outlasts_a_refusal_of_its_key_unless_it_asks_to_stop(world):
     allowed = reloading.keys(world, "caller", *CLIENTS)
     relay = reloading.Relay(world, "relay", allowed)
     pairs = {language: (start(world, language), start(world, language)) for language in CLIENTS}
-    for language, (plain, patient) in pairs.items():
+    for language, (plain, strict) in pairs.items():
+        assert plain.fails("connect", relay.uri, identity=world.key("stranger")) == "unauthorized"
         plain.do("connect", relay.uri, identity=world.key(language))
-        patient.do("connect", relay.uri, identity=world.key(language), stop_when_refused="no")
+        plain.do("subscribe", f"news/{language}")
+        plain.do("serve", f"desk/{language}")
+        strict.do("connect", relay.uri, identity=world.key(language), stop_when_refused="yes")
     relay.reload(reloading.keys(world, "caller"))
-    for language, (plain, patient) in pairs.items():
-        lib.until(lambda: plain.reply(plain.start("publish", "news", 0))[:2] == ["error", "unauthorized"])
-        for client in (plain, patient) if language in LANGUAGES else ():
+    waiting = {}
+    for language, (plain, strict) in pairs.items():
+        lib.until(lambda: strict.reply(strict.start("publish", "news", 0))[:2] == ["error", "unauthorized"])
+        for client in (plain, strict) if language in LANGUAGES else ():
             client.out.wait_for("connected false unauthorized")
+        waiting[language] = plain.start("publish", f"news/{language}", 0)
+        if language not in LANGUAGES:
+            plain.err.wait_for("event=key_refused" if language == "c" else "waiting for the relay: ")
     relay.reload(allowed)
-    for language, (plain, patient) in pairs.items():
-        patient.do("publish", "news", 0)
-        if differs(language, "The relay refuses the key, and later accepts it"):
-            lib.until(lambda: plain.reply(plain.start("publish", "news", 0))[0] != "error")
+    for language, (plain, strict) in pairs.items():
+        plain.result(waiting[language])
+        assert take(plain) == [1]
+        await_echo(world, relay, f"desk/{language}")
+        if differs(language, "The client has stopped after a refusal of its key"):
+            lib.until(lambda: strict.reply(strict.start("publish", "news", 0))[0] != "error")
         else:
-            assert plain.fails("publish", "news", 0) == "unauthorized"
+            assert strict.fails("publish", "news", 0) == "unauthorized"
+
+
+@in_each_client()
+def call_whose_handler_has_run_is_reported_as_sent(world, network, language):
+    """Each client is a server for itself and for Python."""
+    server, callers = connect(world, language), (connect(world, language), connect(world, "python"))
+    server.do("serve", "desk")
+    too_large = "message_too_large" if language in ("python", "aio") else "failed"
+    rows = {"desk delegate 0": "failed sent", "desk crash 0": "failed sent", "desk swell 0": too_large + " sent",
+            "desk refuse 0": "sold_out", "desk/absent echo 0": "not_found", "secret echo 0": "forbidden",
+            "desk echo 2000000": "message_too_large"}
+    for caller in callers:
+        assert {row: caller.fails("call", row) for row in rows} == rows
+    with network.connect() as python, python.serve("desk/python", lambda method, body: bytes(2 << 20)):
+        assert callers[0].fails("call", "desk/python", "swell", 0) == "message_too_large sent"
+
+
+def test_running_call_is_reported_as_sent_when_its_key_is_removed(world):
+    relay = reloading.Relay(world, "relay", reloading.keys(world, "server", *CLIENTS))
+    server, calls = start(world, "node"), {}
+    server.do("connect", relay.uri, identity=world.key("server"))
+    server.do("serve", "desk")
+    for language in CLIENTS:
+        caller = start(world, language)
+        caller.do("connect", relay.uri, identity=world.key(language), stop_when_refused="yes")
+        calls[caller] = caller.start("call", "desk", "hang", 0)
+    lib.until(lambda: server.out.text().count("hanging") == len(calls))
+    relay.reload(reloading.keys(world, "server"))
+    for caller, tag in calls.items():
+        assert caller.failure(tag) in ("unauthorized sent", "disconnected sent"), caller.shown()
 
 
 def test_outage_is_logged_unless_there_is_a_callback(world):
@@ -343,21 +381,21 @@ def test_asynchronous_client_gets_no_warning_unasked(world):
 
 
 @lib.timed
-def test_closing_a_subscription_has_a_time_limit(world):
-    clients = {language: start(world, language) for language in CLIENTS}
+def test_close_that_times_out_fails(world):
+    clients = {(language, verb): start(world, language) for language in CLIENTS for verb in ("unsubscribe", "close")}
     disk = machine.control(world)
     relay = world.relay("--accept", "any")
     world.twofold("pub", relay.uri, "news", "tea").ends(0)
-    for language, client in clients.items():
+    for (language, verb), client in clients.items():
         client.do("connect", relay.uri)
-        client.do("subscribe", "news", durable=language, start="first")
+        client.do("subscribe", "news", durable=language + verb, start="first")
         client.do("next")
     disk.holds_syncs = 1
-    for language, client in clients.items():
+    for (language, verb), client in clients.items():
         client.do("done", 0)
-        expected = [] if differs(language, "A subscription's close reaches its timeout") else ["error", "timeout"]
-        reply = client.reply(client.start("unsubscribe", timeout=100))
-        lib.check_unless_paused(reply[:2] == expected, 1, (language, reply))
+        reply = client.reply(client.start(verb, timeout=100))
+        expected = ["error", "timeout", "unknown" if language == "c" else "true"]
+        lib.check_unless_paused(reply[:3] == expected, 1, (language, verb, reply))
     disk.holds_syncs = 0
 
 
@@ -427,7 +465,7 @@ def deadlines_hold_in_an_outage_and_an_unsent_message_is_never_stored(world, net
     client.start("publish", "news", b"stale", ttl=50)
     assert client.fails("publish", "news", b"hasty", timeout=100) == "timeout"
     assert client.fails("publish", "news", 1100000) == "message_too_large"
-    if language != "rust":  # see dropped_future_is_withdrawn
+    if language != "rust":  # see dropped_call_is_withdrawn_and_a_publish_only_on_request
         client.do("check_offline")
     network.heal()
     assert client.result(patient)[0] == "1"
@@ -572,7 +610,6 @@ def test_unread_messages_stay_at_the_relay(world):
 def object_is_served_again_after_a_restart_and_no_call_repeats(world, network, language):
     server, client = connect(world, language), connect(world, language)
     server.do("serve", "desk")
-    assert client.fails("call", "desk", "refuse", b"") == "sold_out"
     for method in "crash", "swell", "delegate", *(["exit"] if language == "go" else []):
         assert client.fails("call", "desk", method, b"") == "failed sent", method
     server.out.wait_for("refused  failed")
@@ -654,8 +691,8 @@ def rights(read="any", write="any"):
     return reloading.OPEN + f'[channel "*"]\nread = {read}\nwrite = {write}\n'
 
 
-def connect_each(world, relay):
-    clients = {language: start(world, language) for language in LANGUAGES}
+def connect_each(world, relay, languages=LANGUAGES):
+    clients = {language: start(world, language) for language in languages}
     for client in clients.values():
         client.do("connect", relay.uri, identity=world.key("app"))
     return clients
@@ -665,16 +702,20 @@ def await_echo(world, relay, name):
     lib.until(lambda: world.twofold("call", "-i", world.key("caller"), relay.uri, name, "echo", "").wait() == 0)
 
 
+def lost_names(server):
+    return server.out.text().count("refused  forbidden") + server.err.text().count("not served until its right returns")
+
+
 def test_name_is_served_again_when_its_right_returns(world):
     callers = reloading.keys(world, "caller")
     relay = reloading.Relay(world, "relay", rights() + callers)
-    servers = connect_each(world, relay)
+    servers = connect_each(world, relay, CLIENTS)
     for name, server in servers.items():
         server.do("serve", name)
 
     def withdraw_right(losses):
         relay.reload(rights(write="group:typo") + callers)
-        lib.until(lambda: all(each.out.text().count("refused  forbidden") == losses for each in servers.values()))
+        lib.until(lambda: all(lost_names(each) == losses for each in servers.values()))
 
     for losses, readers in enumerate(("any", "caller"), 1):
         withdraw_right(losses)
@@ -682,22 +723,24 @@ def test_name_is_served_again_when_its_right_returns(world):
         for name in servers:
             await_echo(world, relay, name)
     withdraw_right(3)
+    del servers["c"]  # its driver serves until the end
     for server in servers.values():
         server.do("withdraw")
         server.do("close", timeout=PATIENT)
 
 
 def test_lost_name_is_left_to_a_newer_server_until_that_closes(world):
-    relay, older = reloading.Relay(world, "relay", rights()), start(world, "node")
-    older.do("connect", relay.uri, identity=world.key("app"))
-    for name in "desk", "witness":
-        older.do("serve", name)
+    relay = reloading.Relay(world, "relay", rights())
+    older, leaving = connect_each(world, relay, ("node", "python")).values()
+    for server, name in (leaving, "desk"), (older, "desk"), (older, "witness"):
+        server.do("serve", name)
     relay.reload(rights(write="group:typo"))
-    lib.until(lambda: older.out.text().count("refused  forbidden") == 2)
+    lib.until(lambda: (lost_names(older), lost_names(leaving)) == (2, 1))
     with twofold.connect(relay.uri, identity=world.key("app")) as newer:
         relay.reload(rights())
         with newer.serve("desk", lambda method, body: "newer"):
             await_echo(world, relay, "witness")
+            leaving.do("withdraw")
             assert older.do("call", "desk", "echo", b"")[0] == word(b"newer")
     await_echo(world, relay, "desk")
 
@@ -731,7 +774,7 @@ def test_consumer_fails_or_continues_after_a_withdrawn_right(world):
 def test_node_server_outlives_its_right_and_fails_with_its_key(world):
     relay = reloading.Relay(world, "relay", reloading.keys(world, "app", "caller"))
     script = world.write("server.mjs", """import { connect } from "twofold";
-        const relay = await connect(process.argv[2], { identity: process.argv[3] });
+        const relay = await connect(process.argv[2], { identity: process.argv[3], stopWhenRefused: true });
         await relay.serve("desk", () => "");
         console.log("serving");""")
     server = launch(world, [*packages.program("node", script), relay.uri, world.key("app")])
@@ -767,16 +810,28 @@ def usual_idioms_work(world, _network, language):
 
 
 @in_each_language(languages=["rust"])
-def dropped_future_is_withdrawn(world, network, language):
+def dropped_call_is_withdrawn_and_a_publish_only_on_request(world, network, language):
     server = connect(world, language)
     server.do("serve", "desk")
-    client = runtime_check(world, language, "withdrawal")
-    client.out.wait_for("connected")
-    network.now("both blackhole")
-    client.out.wait_for("withdrawn")
-    network.heal()
-    assert "never awaited: 1\n" in client.ends(0)[1]
-    assert stored(world) == [b"wanted"] and "hanging" not in server.out.text()
+    for option, messages in ("withdraw_on_drop", b"wanted"), ("default", b"wanted late never polled wanted"):
+        client = runtime_check(world, language, option)
+        client.out.wait_for("connected")
+        network.now("both blackhole")
+        client.out.wait_for("withdrawn")
+        network.heal()
+        assert ("never awaited: 1\n" in client.ends(0)[1]) == (option != "default")
+        assert stored(world) == messages.split()
+        server.do("call", "desk", "echo", b"")
+        assert "hanging" not in server.out.text()
+
+
+@in_each_language(languages=["go"])
+def burst_fails_instead_of_waiting_on_request(world, network, language):
+    client = connect(world, language, finds_races=False)
+    network.now("kill depot")
+    await_state(client, "false")
+    tags = [client.start("publish", "news", 1000000, wait_for_room="no") for _ in range(70)]
+    assert client.failure(tags[-1]) == "overloaded"
 
 
 @in_each_language(languages=["rust"])

@@ -197,7 +197,7 @@ def test_refusals_follow_the_rights_of_each_reload(world):
         connect(world, server, key="stranger")
     with raises(twofold.Error, "wrong_host"):
         twofold.connect(server.uri.replace(server.id, world.id("other")), identity=world.key("app"))
-    with connect(world, server) as relay:
+    with connect(world, server, stop_when_refused=True) as relay:
         for use in (lambda: relay.publish("c", "x"), lambda: relay.subscribe("c"), lambda: relay.serve("o", print),
                     lambda: relay.call("o", "m")):
             with raises(twofold.Refused, "forbidden"):
@@ -206,12 +206,11 @@ def test_refusals_follow_the_rights_of_each_reload(world):
         assert relay.publish("c", "x").seq == 1
         subscription, served = relay.subscribe("c"), relay.serve("o", print)
         server.reload(rights("other"))
-        for use in (subscription.next, served.wait):
-            with raises(twofold.Refused, "forbidden"):
-                use()
+        with raises(twofold.Refused, "forbidden"):
+            subscription.next()
         server.reload(reloading.keys(world, "other"))
         lib.until(lambda: not relay.connected)
-        for use in (lambda: relay.publish("c", "x"), relay.routes):
+        for use in (lambda: relay.publish("c", "x"), relay.routes, served.wait):
             with raises(twofold.Refused, "unauthorized"):
                 use()
 

@@ -171,15 +171,15 @@ runpy.run_path({str(ROOT / "deploy/examples/archive.py")!r}, run_name='__main__'
     assert "File too large" in err and seqs == list(range(1, machine.info(world, relay)["cursors"][0]["next"]))
 
 
-def test_lost_name_is_logged_and_ends_the_example(world):
+def test_lost_name_is_logged_and_served_again(world):
     def rights(writers):
-        return reloading.keys(world, "app", "other") + f'[channel "l*"]\nwrite = {writers}\n' + others
+        return reloading.keys(world, "app", "other") + f'[channel "l*"]\nread = any\nwrite = {writers}\n' + others
 
     others = '[channel "*"]\nread = any\nwrite = any\n'
     relay = reloading.Relay(world, "relay", rights("app"))
     example = start(world, ROOT / "deploy/examples/service.py", world.key("app"), relay.uri, "car/*")
     careless = script(world, relay, """
-relay = twofold.connect(URI, identity=KEY)
+relay = twofold.connect(URI, identity=KEY, stop_when_refused=True)
 servers = relay.serve("lamp", print), relay.serve("door", print)
 print("serving", flush=True)
 signal.pause()
@@ -187,8 +187,10 @@ signal.pause()
     for program in example, careless:
         program.out.wait_for("serving")
     relay.reload(rights("other"))
-    assert "service: forbidden" in example.ends(1)[1]
-    careless.err.wait_for("the name lamp is no longer served: forbidden")
+    for program, name in (example, "latest"), (careless, "lamp"):
+        program.err.wait_for(f"the name {name} is not served until its right returns: forbidden")
+    relay.reload(rights("app"))
+    lib.until(lambda: world.twofold("call", "-i", world.key("other"), relay.uri, "latest", "routes", "").wait() == 0)
     relay.reload(reloading.keys(world, "other"))
     careless.err.wait_for("the name door is no longer served: unauthorized")
 

@@ -7,7 +7,9 @@ import released_tests
 SCRIPTS = """test_channel test_check test_cli test_config test_durable test_patterns test_remote
     test_blocking test_library_programs test_python""".split()
 STRUCT_API = "written_for_0_2.c uses the struct API, which is no longer installed"
+KEEPS_DIALLING = "a client waits through a refusal of a key that was accepted before"
 EXCLUSIONS = {
+    "test_blocking:test_client_recovers_when_its_key_is_allowed_again": KEEPS_DIALLING,
     "test_check:test_warnings_do_not_fail": "a narrower section applies wherever it stands, so it causes no warning",
     "test_check:test_risks_of_a_fleet_are_named_with_their_remedy":
         "MQTT's channels have no default age, so check does not warn of one",
@@ -19,6 +21,8 @@ EXCLUSIONS = {
     "test_library_programs:test_free_gives_up_and_logs_what_it_discards": STRUCT_API,
     "test_library_programs:test_default_behavior_is_that_of_0_3": STRUCT_API,
     "test_library_programs:test_variable_restores_the_behavior_of_0_2": STRUCT_API,
+    "test_python:test_refusals_follow_the_rights_of_each_reload":
+        KEEPS_DIALLING + ", and serves again when a right returns",
     "test_remote:test_ambiguous_local_stays_a_name_and_the_suggested_form_works":
         "local names the relay on this machine, even with TWOFOLD_URI",
 }

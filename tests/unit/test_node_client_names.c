@@ -163,6 +163,75 @@ START_TEST(client_names_that_are_refused_are_told_or_said_again)
 }
 END_TEST
 
+static void await_request(setup *s, const char *method, size_t count)
+{
+    for (size_t i = 0; i < 100000 && times_asked(s, method) < count; i++) {
+        world_pass(&s->cw.w, 1);
+        raw_settle(s->relay);
+    }
+    ck_assert_uint_eq(times_asked(s, method), count);
+}
+
+static void lose_name(setup *s, tf_local object)
+{
+    tf_client_event event;
+    publish(s, "a", object);
+    answer_done(s);
+    check_told(s, TF_CLIENT_PUBLISHED, "a");
+    lose_relay(s);
+    connect_relay(s);
+    answer_refused(s, "publish", TF_REFUSAL_FORBIDDEN);
+    ck_assert(next_told(s, &event) && event.type == TF_CLIENT_PUBLISH_REFUSED && event.retryable);
+}
+
+START_TEST(client_names_that_lose_their_right_are_looked_up_and_published_again)
+{
+    static setup s;
+    begin_names(&s);
+    lose_name(&s, make_object(&s));
+    await_request(&s, "lookup", 1);
+    answer_refused(&s, "lookup", TF_REFUSAL_FORBIDDEN);
+    answer_refused(&s, "publish", TF_REFUSAL_FORBIDDEN);
+    lose_relay(&s);
+    connect_relay(&s);
+    ck_assert_ptr_null(find_asked(&s, "publish"));
+    answer_refused(&s, "lookup", TF_REFUSAL_NOT_FOUND);
+    check_quiet(&s);
+    answer_done(&s);
+    check_told(&s, TF_CLIENT_PUBLISHED, "a");
+    end(&s);
+}
+END_TEST
+
+START_TEST(client_names_that_are_lost_are_withdrawn_without_a_request)
+{
+    static setup s;
+    begin_names(&s);
+    lose_name(&s, make_object(&s));
+    await_request(&s, "lookup", 1);
+    withdraw(&s, "a");
+    check_told(&s, TF_CLIENT_WITHDRAWN, "a");
+    answer_refused(&s, "lookup", TF_REFUSAL_NOT_FOUND);
+    ck_assert_uint_eq(times_asked(&s, "publish"), 1);
+    end(&s);
+}
+END_TEST
+
+START_TEST(client_names_that_are_forbidden_at_first_are_refused_for_good)
+{
+    static setup s;
+    tf_client_event event;
+    begin_names(&s);
+    publish(&s, "a", make_object(&s));
+    answer_refused(&s, "publish", TF_REFUSAL_FORBIDDEN);
+    ck_assert(next_told(&s, &event) && event.type == TF_CLIENT_PUBLISH_REFUSED && !event.retryable);
+    lose_relay(&s);
+    connect_relay(&s);
+    ck_assert(find_asked(&s, "publish") == NULL && find_asked(&s, "lookup") == NULL);
+    end(&s);
+}
+END_TEST
+
 START_TEST(client_names_are_bounded_and_valid)
 {
     static setup s;
@@ -271,6 +340,9 @@ int main(void)
         client_names_that_are_withdrawn_are_not_published_again,
         client_names_that_change_while_they_are_said_are_said_again,
         client_names_that_are_refused_are_told_or_said_again,
+        client_names_that_lose_their_right_are_looked_up_and_published_again,
+        client_names_that_are_lost_are_withdrawn_without_a_request,
+        client_names_that_are_forbidden_at_first_are_refused_for_good,
         client_names_are_bounded_and_valid,
         client_lookup_gives_an_object_that_is_held,
         client_lookup_that_nobody_pulls_is_let_go_with_the_client,

@@ -102,12 +102,15 @@ class Caller:
         return bool(self._promised)
 
     def end(self) -> None:
+        error = fresh(self._engine.error or Closed("closed"))
+        error.sent = True  # whatever its code, a call that has left may have run
         for call in self._sent.values():
             if call.is_named:  # it may still wait for its lookup; the others leave with the node's last output
                 self._recall(call)
+            self._engine.fail(call, error)
         for call in self._promised:
             assert call.slot
-            call.slot.settle(fresh(self._engine.error or Closed("closed"), call.sent))
+            call.slot.settle(fresh(error, call.sent))
 
     def _own_service(self, target: bytes | Hold) -> Service | None:
         return self._host.objects.get(target.slot.local) if isinstance(target, Hold) else self._host.named.get(target)

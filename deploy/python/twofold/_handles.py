@@ -151,7 +151,8 @@ class Imports:
         result: bytes | Handle | Error
         if tf.event_number(event, b"rejected"):
             code, text = tf.event_reason(event)
-            result = Timeout("timeout", text) if code == CALL_EXPIRED else fresh(Refused(code, text), sent=True)
+            result = Timeout("timeout", text) if code == CALL_EXPIRED else Refused(code, text)
+            result.sent = tf.event_number(event, b"sent") != 0
         elif local := tf.event_number(event, b"object"):
             result = self._hold(local)
         else:
@@ -180,4 +181,4 @@ class Imports:
 
     def _revoked(self, event: int) -> None:
         for slot in self._slots.get(tf.event_number(event, b"object"), ()):
-            slot.revoked = Refused(*tf.event_reason(event))
+            slot.revoked = fresh(Refused(*tf.event_reason(event)))

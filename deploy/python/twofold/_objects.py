@@ -14,6 +14,7 @@ from ._values import Closed, Error, Invalid, Refused, Timeout
 
 WAITING_CALLS = 1024  # per served object; more are rejected
 WAITING_BYTES = 16 * 1024 * 1024
+NOT_STARTED = "cancelled", "not_found", "forbidden", "draining", "unavailable"  # no call that has run inherits these
 
 current_job: ContextVar["Deadline | None"] = ContextVar("twofold.current_job", default=None)
 
@@ -47,12 +48,12 @@ def _answer_of(engine: Engine, result: object) -> Answer:
 
 def _outcome_of(promise: Slot) -> Answer | Error:
     """The answer for a promise that has settled. The library gives the same for one that settles later."""
-    if promise.error and (isinstance(promise.error, Timeout) or promise.error.code == "cancelled"):
+    if promise.error and (isinstance(promise.error, Timeout) or promise.error.code in NOT_STARTED):
         return Refused("failed", "the promised call did not start")
     try:
         return promise.error or _answer_of(promise.engine, promise.result)
     except Error as error:  # the program has dropped a reference in it
-        return error
+        return Refused("failed", error.message)
 
 
 class Job(NamedTuple):
@@ -64,13 +65,15 @@ class Job(NamedTuple):
     body: bytes
     deadline: Deadline
 
-    def begin(self) -> None:
-        """Raises Refused if the handler must not run any more."""
+    def begin(self) -> bool:
+        """Rejects the call and returns False if the handler must not run any more."""
         current_job.set(self.deadline)
-        if self.service.revoked:
-            raise fresh(self.service.revoked)
-        if time_left() == 0:
-            raise Refused(CALL_EXPIRED, "the call waited too long for its handler")
+        refusal = self.service.revoked
+        if not refusal and time_left() == 0:
+            refusal = Refused(CALL_EXPIRED, "the call waited too long for its handler")
+        if refusal:
+            self._reject(refusal)
+        return not refusal
 
     def answer(self, result: object) -> None:
         service, promise = self.service, self.promise
@@ -78,12 +81,16 @@ class Job(NamedTuple):
         service.engine.post(lambda: service.done(promise, answer))
 
     def fail(self, error: BaseException) -> None:
-        service, promise = self.service, self.promise
-        if not isinstance(error, Refused):
+        """The code of a nested request's error would tell the caller that this call never started."""
+        if not isinstance(error, Refused) or error._is_from_library:
             if isinstance(error, Exception):
-                log.error("the handler of %s failed on method %r", service.name.decode() or "an exported object",
+                log.error("the handler of %s failed on method %r", self.service.name.decode() or "an exported object",
                           self.method, exc_info=error)
             error = Refused("failed", f"the handler raised {type(error).__name__}")
+        self._reject(error)
+
+    def _reject(self, error: Refused) -> None:
+        service, promise = self.service, self.promise
         refusal = Refused(str(error.code), str(error.message))
         service.engine.post(lambda: service.done(promise, refusal))
 
@@ -123,7 +130,7 @@ class Service(Slot):
     def revoke(self, code: bytes, message: bytes, hard: bool) -> None:
         """No handler starts after this has returned."""
         if hard or not self.revoked:
-            self.revoked = Refused(code.decode(), message.decode())
+            self.revoked = fresh(Refused(code.decode(), message.decode()))
             self.engine.post(lambda: self._revoke(code, message, hard))
 
     # The engine's thread
@@ -172,7 +179,8 @@ class Service(Slot):
             try:
                 self._answer(promise, result)
             except Error as error:
-                self._reject(promise, error.code, f"cannot send the answer: {error.message}")
+                code = error.code if error.code == "message_too_large" else "failed"  # both say that it has run
+                self._reject(promise, code, f"cannot send the answer: {error.message}")
         self._host.running -= 1
         self.add_room(1)
 
@@ -302,8 +310,10 @@ class Host:
             service.waits.notify()
 
     def _refused(self, event: int) -> None:
-        if service := self.named.get(tf.event_bytes(event, b"name")):
-            refusal = Refused(*tf.event_reason(event))
+        service, refusal = self.named.get(tf.event_bytes(event, b"name")), Refused(*tf.event_reason(event))
+        if service and tf.event_number(event, b"retryable"):
+            warn("the name %s is not served until its right returns: %s", service.name.decode(), str(refusal))
+        elif service:
             service.warn_of_loss(refusal)
             service.published = False
             service.end(refusal)

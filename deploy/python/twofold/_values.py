@@ -25,6 +25,8 @@ class Error(Exception):
     sent = False
     """The message or call may have taken effect, or may still do so."""
 
+    _is_from_library = False  # so it is no rejection that a handler has chosen
+
     def __init__(self, code: str, message: str = "") -> None:
         self.args = (code, message)
         self.code = code
@@ -36,7 +38,7 @@ class Error(Exception):
 
 
 class Refused(Error):
-    """The relay or the called object refused a request. A handler raises this to reject a call."""
+    """The relay or the called object refused a request. A handler creates one to reject a call."""
 
 
 class Ended(Refused):
@@ -138,7 +140,7 @@ class Expiring:
 
     @property
     def expires(self) -> datetime | None:
-        """When it expires, or None. That time can pass while the message waits in the client."""
+        """When it expires, or None."""
         expires_ms = getattr(self, "_expires_ms", 0)
         return EPOCH + timedelta(milliseconds=min(expires_ms, LATEST_MS)) if expires_ms else None
 

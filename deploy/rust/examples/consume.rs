@@ -29,7 +29,7 @@ fn stop_at_signals() {
 fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let uri = env::args().nth(1).ok_or("usage: consume URI")?;
     let options = Options::new().identity("app.key").no_wait();
-    let relay = options.keep_dialling().connect(&uri).wait()?;
+    let relay = options.connect(&uri).wait()?;
     let position = Subscribe::new().durable("shipping");
     let mut orders = relay.subscribe("orders", position).wait()?;
     stop_at_signals();

@@ -129,7 +129,8 @@ pub(crate) fn numbers_of(client: &Arc<Client>, passed: &[Reference]) -> Result<V
 }
 
 impl Relay {
-    /// Calls the object that is served under a name. A call is never repeated.
+    /// Calls the object that is served under a name. A call is never repeated. Dropping the future
+    /// withdraws it, unless it has left.
     pub fn call(&self, name: &str, method: &str, body: impl AsRef<[u8]>) -> Pending<Answer> {
         self.call_with(name, method, body, Call::new())
     }

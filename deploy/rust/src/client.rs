@@ -133,6 +133,7 @@ impl Client {
         cookie
     }
 
+    /// Dropping the future withdraws the request, unless it has left.
     pub fn request<T: Send + 'static>(
         &self,
         verb: Verb,
@@ -141,10 +142,10 @@ impl Client {
     ) -> Pending<T> {
         let (resolver, outcome) = pending();
         let cookie = self.submit(verb, settings, Arc::new(Outcome(resolver, read)));
-        self.withdrawable(outcome, cookie, settings)
+        outcome.cancelled_by_drop(self.handle.clone(), cookie)
     }
 
-    /// Applies the option `withdraw_on_drop` of the request or of the connection.
+    /// Applies the option `withdraw_on_drop` of a publish or of the connection.
     pub fn withdrawable<T>(
         &self,
         outcome: Pending<T>,

@@ -105,14 +105,14 @@ impl Options {
         self.option("wait", "no")
     }
 
-    /// Treats a refusal of the key as an outage, instead of stopping for good. Connecting then waits
-    /// through a refusal too.
+    /// Makes connecting wait for a relay that refuses the key. Once connected, a client always treats
+    /// a refusal as an outage, unless it has `option("stop_when_refused", "yes")`.
     pub fn keep_dialling(self) -> Self {
         self.option("stop_when_refused", "no")
     }
 
-    /// Makes dropping the future of any publish or call withdraw it, unless it has left or is in the
-    /// spool. Use this with a runtime's `timeout` or `select!`.
+    /// Makes dropping the future of any publish withdraw it like a call, unless it has left or is in
+    /// the spool. Use this with a runtime's `timeout` or `select!`.
     pub fn withdraw_on_drop(mut self) -> Self {
         self.settings.withdraws_on_drop = true;
         self
@@ -222,9 +222,9 @@ impl Subscribe {
 }
 
 impl Call {
-    /// Like [`Options::withdraw_on_drop`], for this call alone.
-    pub fn withdraw_on_drop(mut self) -> Self {
-        self.settings.withdraws_on_drop = true;
+    /// Has no effect, because dropping a call's future always withdraws it.
+    #[doc(hidden)]
+    pub fn withdraw_on_drop(self) -> Self {
         self
     }
 

@@ -15,8 +15,8 @@ struct Slot<T> {
     claim: Option<Claim>,
 }
 
-/// The outcome of an operation that has started. Dropping it ends only the wait: a publish or a
-/// call goes on, unless it has [`withdraw_on_drop`](crate::Options::withdraw_on_drop).
+/// The outcome of an operation that has started. Dropping it withdraws a call that has not left.
+/// A publish goes on, unless it has [`withdraw_on_drop`](crate::Options::withdraw_on_drop).
 #[must_use = "the operation has started, but its failure would go unnoticed"]
 pub struct Pending<T> {
     slot: Arc<Mutex<Slot<T>>>,

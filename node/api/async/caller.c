@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "node/api/error.h"
+#include "node/runtime/node_objects.h"
 
 #define WINDOW_BYTES ((size_t)2 << 20) /* of unanswered calls to one target; the receiver would reject many more */
 #define CALL_BYTES 8192u               /* charged for a call, besides its body */
@@ -154,13 +155,10 @@ void tf_async_caller_add(tf_async_caller *caller, tf_async_command **command)
     tf_list_append(&caller->calls, &call->in_caller);
 }
 
-static void note_rejection(tf_async_caller *caller, call_task *call, tf_async_failure failure)
+static void note_rejection(tf_async_caller *caller, call_task *call, const tf_node_event *event)
 {
-    /* The last three may be failures that a handler has met, and passes on. */
-    static const char *const undecided[] = {"disconnected", "unknown", "failed", "timeout", "cancelled", "closed"};
-    for (size_t i = 0; i < sizeof(undecided) / sizeof(undecided[0]); i++) {
-        call->task.sent |= tf_async_failure_is(failure, undecided[i]);
-    }
+    tf_async_failure failure = tf_async_failure_in(event);
+    call->task.sent = tf_call_may_have_run(event->data);
     if (tf_async_failure_is(failure, TF_CALL_EXPIRED)) { /* it did not start, and never will */
         failure.code = tf_slice_str("timeout");
     }
@@ -176,7 +174,7 @@ void tf_async_caller_note(tf_async_caller *caller, const tf_node_event *event)
     if (call == NULL) {
         tf_async_references_settle(caller->references, event);
     } else if (event->resolution == TF_RESOLUTION_REJECTION) {
-        note_rejection(caller, call, tf_async_failure_in(event));
+        note_rejection(caller, call, event);
     } else if (tf_async_references_import(caller->references, &answer, room) != TF_OK) {
         call->task.sent = true;
         fail_call(caller, call, tf_async_last_failure());

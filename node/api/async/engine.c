@@ -109,9 +109,7 @@ static const char *outage_code(const tf_peer *peer, tf_wait_cause cause)
     if (cause == TF_WAIT_WRONG_HOST) {
         return "wrong_host";
     }
-    const bool is_key_refused = cause == TF_WAIT_REFUSED && tf_slice_eq(tf_slice_str(tf_peer_last_failure(peer)->code),
-                                                                        tf_slice_str(tf_close_text(TF_CLOSE_REFUSED)));
-    return is_key_refused ? "unauthorized" : "";
+    return cause == TF_WAIT_REFUSED && tf_peer_is_key_refused(peer) ? "unauthorized" : "";
 }
 
 static void watch_routes(engine *e)
@@ -265,9 +263,6 @@ static void dispatch(engine *e, const tf_node_event *event)
     case TF_EVENT_PUBLISH_REFUSED:
     case TF_EVENT_WITHDRAWN:
         tf_async_server_note_name(&e->server, event);
-        return;
-    case TF_EVENT_FOUND:
-        tf_async_server_note_lookup(&e->server, event);
         return;
     default:
         return;
@@ -433,9 +428,8 @@ static bool turn(engine *e)
         return false;
     }
     const tf_time node_due = wait_ms < 0 ? TF_NEVER : now + (tf_time)wait_ms * TF_MS;
-    const tf_time request_due = tf_time_min(next_deadline(e), e->server.retry_at);
     const tf_time own_due = tf_time_min(warn_of_outage(e, now), e->close_by);
-    const tf_time due = tf_time_min(node_due, tf_time_min(request_due, own_due));
+    const tf_time due = tf_time_min(node_due, tf_time_min(next_deadline(e), own_due));
     tf_mailbox_wait(e->env.mailbox, tf_node_fd(e->env.node), has_more ? now : due);
     return true;
 }

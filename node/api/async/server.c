@@ -4,11 +4,9 @@
 #include <stdlib.h>
 
 #include "node/api/error.h"
-#include "node/base/backoff.h"
 
 #define WAITING_CALLS 1024u /* for each object: the full windows of four callers */
 #define WAITING_BYTES ((size_t)16 << 20)
-#define RETRY_PAUSE_MIN TF_SECOND /* an operator needs longer than this to restore a right */
 
 const tf_named tf_async_serve_option_table[] = {{"concurrency", TF_NAMED_COUNT, 1, 1024, 16, NULL}, {.name = NULL}};
 
@@ -19,10 +17,7 @@ typedef struct service {
     tf_local number;   /* of an export */
     bool is_pinned;    /* the program has not released the export */
     bool is_published; /* now or earlier */
-    bool is_lost;      /* the relay has taken the name back, for want of a right */
-    tf_time lost_at;
-    tf_time retry_at; /* of a lost name; TF_NEVER while the relay is being asked */
-    uint64_t room;    /* for more running calls */
+    uint64_t room;     /* for more running calls */
     tf_list waiting;
     size_t waiting_calls;
     size_t waiting_bytes;
@@ -45,7 +40,7 @@ static service *service_at(tf_list_node *node)
 
 void tf_async_server_init(tf_async_server *server, const tf_async_env *env, tf_async_references *references)
 {
-    *server = (tf_async_server){.env = env, .references = references, .retry_at = TF_NEVER};
+    *server = (tf_async_server){.env = env, .references = references};
     tf_async_map_init(&server->by_local);
     tf_async_map_init(&server->running);
     tf_list_init(&server->named);
@@ -298,8 +293,6 @@ static void withdraw(void *owner, tf_async_task *task, tf_async_failure failure)
     if (s->number != TF_LOCAL_NONE) {
         server->has_replied = true;
         finish_service(server, s);
-    } else if (s->is_lost) {
-        finish_service(server, s);
     } else if (s->is_published) {
         stop_serving(server, s);
         tf_list_remove(&s->in_server);
@@ -375,66 +368,17 @@ void tf_async_server_note_drop(tf_async_server *server, const tf_node_event *eve
 
 /* -- names --------------------------------------------------------------------------------------------------------- */
 
-static void schedule_retry(tf_async_server *server, service *s)
+static void note_refusal(tf_async_server *server, service *s, const tf_node_event *event)
 {
-    const tf_time now = tf_edge_now();
-    s->retry_at = now + RETRY_PAUSE_MIN + tf_backoff_resend(now - s->lost_at, 0, tf_rand_u64(tf_edge_rand()));
-    server->retry_at = tf_time_min(server->retry_at, s->retry_at);
-}
-
-/* A lookup comes first, because publishing would take the name from a newer server with the same key. */
-static void retry_lost_names(tf_async_server *server, tf_time now)
-{
-    server->retry_at = TF_NEVER;
-    TF_LIST_FOR_EACH (at, &server->named) {
-        service *s = service_at(at);
-        if (!s->is_lost) {
-            continue;
-        }
-        if (s->retry_at > now) {
-            server->retry_at = tf_time_min(server->retry_at, s->retry_at);
-        } else if (tf_object_lookup(server->env->peer, s->name, s->local) == TF_OK) {
-            s->retry_at = TF_NEVER;
-        } else {
-            schedule_retry(server, s);
-        }
+    if (event->retryable) {
+        report_name(server, s, "not served until its right returns", tf_async_failure_in(event));
+    } else {
+        fail_service(server, s, tf_async_failure_in(event));
     }
-}
-
-void tf_async_server_note_lookup(tf_async_server *server, const tf_node_event *event)
-{
-    if (event->code.len == 0) {
-        tf_node_drop(server->env->node, event->local);
-    }
-    service *s = tf_async_map_find(&server->by_local, event->cookie);
-    if (s == NULL) {
-        return;
-    }
-    /* Serving does not need the read right that a lookup does. */
-    const tf_async_failure failure = tf_async_failure_in(event);
-    const bool may_be_free = tf_async_failure_is(failure, "not_found") || tf_async_failure_is(failure, "forbidden");
-    if (!may_be_free || tf_object_publish(server->env->peer, s->name, s->local) != TF_OK) {
-        schedule_retry(server, s);
-    }
-}
-
-static void note_refusal(tf_async_server *server, service *s, tf_async_failure failure)
-{
-    if (!s->is_published || !tf_async_failure_is(failure, "forbidden")) {
-        fail_service(server, s, failure);
-        return;
-    }
-    if (!s->is_lost) {
-        s->is_lost = true;
-        s->lost_at = tf_edge_now();
-        report_name(server, s, "not served until its right returns", failure);
-    }
-    schedule_retry(server, s);
 }
 
 static void note_published(tf_async_server *server, service *s)
 {
-    s->is_lost = false;
     if (!s->is_published) {
         s->is_published = true;
         tf_async_tasks_stop_timer(server->env->tasks, &s->task);
@@ -451,7 +395,7 @@ void tf_async_server_note_name(tf_async_server *server, const tf_node_event *eve
     }
     s = find_name(&server->named, event->name);
     if (s != NULL && event->type == TF_EVENT_PUBLISH_REFUSED) {
-        note_refusal(server, s, tf_async_failure_in(event));
+        note_refusal(server, s, event);
     } else if (s != NULL && event->type == TF_EVENT_PUBLISHED) {
         note_published(server, s);
     }
@@ -475,10 +419,6 @@ void tf_async_server_step(tf_async_server *server)
     }
     if (!server->env->is_connected) {
         finish_withdrawals(server);
-    }
-    const tf_time now = tf_edge_now();
-    if (now >= server->retry_at) {
-        retry_lost_names(server, now);
     }
 }
 

@@ -14,7 +14,6 @@ typedef struct tf_async_server {
     tf_list withdrawing; /* cancelled ones whose name the relay may still have */
     tf_map running;      /* the calls that the program has, by their number */
     uint64_t numbers;
-    tf_time retry_at; /* when a lost name next needs a step */
     bool has_replied; /* with an answer or a revocation, which only the link acks */
 } tf_async_server;
 
@@ -33,7 +32,6 @@ void tf_async_server_reply(tf_async_server *server, const tf_async_command *comm
 void tf_async_server_note_call(tf_async_server *server, const tf_node_event *event);
 void tf_async_server_note_drop(tf_async_server *server, const tf_node_event *event);
 void tf_async_server_note_name(tf_async_server *server, const tf_node_event *event);
-void tf_async_server_note_lookup(tf_async_server *server, const tf_node_event *event);
 void tf_async_server_step(tf_async_server *server);
 /* Ends the named objects. The others may be needed by the calls that a close waits for. */
 void tf_async_server_close(tf_async_server *server, tf_async_failure failure);

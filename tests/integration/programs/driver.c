@@ -1,5 +1,6 @@
 /* Drives C's blocking client for language_packages.py. A body is a number of zeros, and `done` takes the last message. */
 #include <inttypes.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +16,8 @@ typedef struct command {
 
 static const char zeros[2 << 20];
 static tf_relay *relay;
+static char uri[1024];
+static char identity[1024];
 static char channel[256];
 static uint64_t seq;
 static uint64_t expires_ms;
@@ -36,6 +39,9 @@ static command parse(char *line)
         } else if (strcmp(name, "timeout") == 0) {
             c.timeout_ms = (int)number(word);
         } else {
+            if (strcmp(name, "identity") == 0) {
+                (void)snprintf(identity, sizeof(identity), "%s", word);
+            }
             c.options[options++] = name;
             c.options[options++] = word;
         }
@@ -46,7 +52,12 @@ static command parse(char *line)
 static tf_err next(int timeout_ms)
 {
     const tf_event *message = NULL;
-    const tf_err err = tf_relay_next(relay, &message, timeout_ms);
+    tf_err err = TF_OK;
+    while ((err = tf_relay_next(relay, &message, timeout_ms)) == TF_ERR_GAP) {
+        const uint64_t first = tf_event_number(message, "first");
+        printf("gap %s %s %" PRIu64 " %" PRIu64 "\n", tf_event_text(message, "channel"), tf_event_text(message, "code"),
+               first, tf_event_number(message, "seq") - first);
+    }
     if (err == TF_OK) {
         (void)snprintf(channel, sizeof(channel), "%s", tf_event_text(message, "channel"));
         seq = tf_event_number(message, "seq");
@@ -76,6 +87,66 @@ static tf_err stream(const command *c)
     return err;
 }
 
+/* The blocking client serves no objects, so a node of its own does. */
+static tf_node *node;
+static tf_peer *peer;
+
+static tf_err handle(const tf_event *call)
+{
+    const char *method = tf_event_text(call, "method");
+    const tf_local promise = tf_event_number(call, "promise");
+    if (strcmp(method, "refuse") == 0) {
+        return tf_promise_reject(node, promise, "sold_out", "no tea");
+    }
+    if (strcmp(method, "delegate") == 0) {
+        tf_local nested = TF_LOCAL_NONE;
+        const tf_err err = tf_peer_call(peer, "desk/absent", "echo", NULL, TF_FOREVER, &nested);
+        return err != TF_OK ? err : tf_promise_answer_object(node, promise, nested);
+    }
+    const bool has_answered = strcmp(method, "echo") == 0 && tf_promise_answer(node, promise, "", 0) == TF_OK;
+    return has_answered ? TF_OK : tf_promise_reject(node, promise, "failed", "a bug");
+}
+
+/* True: the name was published. */
+static bool run_node(void)
+{
+    bool is_published = false;
+    (void)tf_node_wait(node, TF_FOREVER);
+    for (const tf_event *event; (event = tf_node_pull(node)) != NULL;) {
+        is_published |= tf_event_type(event) == TF_EVENT_PUBLISHED;
+        if (tf_event_type(event) == TF_EVENT_CALLED && handle(event) != TF_OK) {
+            abort();
+        }
+        if (tf_event_type(event) == TF_EVENT_PUBLISH_REFUSED && tf_event_number(event, "retryable")) {
+            printf("refused  %s\n", tf_event_text(event, "code"));
+            (void)fflush(stdout);
+        }
+    }
+    return is_published;
+}
+
+static void *keep_serving(void *unused)
+{
+    for (;;) {
+        (void)run_node();
+    }
+    return unused;
+}
+
+static tf_err serve(const char *name)
+{
+    tf_local object = TF_LOCAL_NONE;
+    pthread_t thread;
+    tf_err err =
+        tf_node_open(&node, identity[0] != '\0' ? TF_OPTIONS("identity", identity) : TF_OPTIONS("remote", uri));
+    err = err != TF_OK ? err : tf_node_add_peer(node, uri, NULL, &peer);
+    err = err != TF_OK ? err : tf_object_new(node, &object);
+    err = err != TF_OK ? err : tf_object_publish(peer, name, object);
+    while (err == TF_OK && !run_node()) {
+    }
+    return err != TF_OK || pthread_create(&thread, NULL, keep_serving, NULL) == 0 ? err : TF_ERR_NOMEM;
+}
+
 static bool is(const command *c, const char *verb)
 {
     return strcmp(c->words[1], verb) == 0;
@@ -85,7 +156,14 @@ static tf_err run(const command *c)
 {
     const char *name = c->words[2];
     if (is(c, "connect")) {
+        (void)snprintf(uri, sizeof(uri), "%s", name);
         return tf_relay_connect(&relay, name, c->options, c->timeout_ms);
+    }
+    if (is(c, "serve")) {
+        return serve(name);
+    }
+    if (is(c, "call")) {
+        return tf_relay_call(relay, name, c->words[3], zeros, number(c->words[4]), c->timeout_ms);
     }
     if (is(c, "publish") || is(c, "abandon")) {
         return tf_relay_publish(relay, name, zeros, number(c->words[3]), c->options,
@@ -124,7 +202,8 @@ int main(void)
         } else if (run(&c) == TF_OK) {
             printf("%s %s %" PRIu64 "\n", c.words[0], channel, seq);
         } else {
-            printf("%s error %s unknown %s\n", c.words[0], tf_error_code(), tf_error_text());
+            const bool is_sent = is(&c, "call") && tf_event_number(tf_relay_result(relay), "sent");
+            printf("%s error %s %s %s\n", c.words[0], tf_error_code(), is_sent ? "true" : "unknown", tf_error_text());
         }
         (void)fflush(stdout);
     }

@@ -241,7 +241,7 @@ func run(tag, verb string, args []string) {
 	case "stream":
 		data := body(args[2])
 		for i := 0; i < must(strconv.Atoi(args[1])); i++ {
-			relay.PublishAsync(ctx, args[0], data, twofold.ID(fmt.Sprint("n", i)), twofold.WaitForRoom())
+			relay.PublishAsync(ctx, args[0], data, twofold.ID(fmt.Sprint("n", i)))
 			fmt.Println("queued", i)
 		}
 	case "flush":

@@ -23,7 +23,11 @@ def option(word):
     name, value = word.split("=")
     if name in ("timeout", "ttl"):
         return name.replace("ttl", "expires"), int(value) / 1000
-    return name, False if value == "no" else value
+    return name, {"no": False, "yes": True}.get(value, value)
+
+
+def show_gap(gap):
+    print("gap", gap.channel, gap.code, *((gap.seqs.start, len(gap.seqs)) if gap.seqs else (0, 0)), flush=True)
 
 
 class Commands:
@@ -54,7 +58,7 @@ class Commands:
         await outcomes
 
     async def subscribe(self, name, **options):
-        self.sub = await settled(self.relay.subscribe(name, **options))
+        self.sub = await settled(self.relay.subscribe(name, on_gap=show_gap, **options))
 
     async def next(self, **options):
         self.taken.append(await settled(self.sub.next(**options)))
@@ -74,6 +78,24 @@ class Commands:
     async def unsubscribe(self, **options):
         await settled(self.sub.close(**options))
 
+    def handle(self, method, data):
+        if method == "refuse":
+            raise twofold.Refused("sold_out", "no tea")
+        if method == "crash":
+            raise RuntimeError("a bug")
+        if method == "delegate":
+            return self.relay.call("desk/absent", "echo")
+        return bytes(2 << 20) if method == "swell" else data
+
+    async def serve(self, name):
+        self.server = await settled(self.relay.serve(name, self.handle))
+
+    async def withdraw(self):
+        await settled(self.server.close())
+
+    async def call(self, name, method, data, **options):
+        return ["x" + (await settled(self.relay.call(name, method, body(data), **options))).hex()]
+
     async def flush(self):
         await settled(self.relay.flush())
 
@@ -83,7 +105,8 @@ class Commands:
 
 async def main():
     commands = Commands()
-    for tag, verb, *words in map(str.split, sys.stdin):
+    while line := await asyncio.to_thread(sys.stdin.readline):  # handlers run meanwhile
+        tag, verb, *words = line.split()
         arguments = [word for word in words if "=" not in word]
         options = dict(option(word) for word in words if "=" in word)
         try:

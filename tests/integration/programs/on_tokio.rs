@@ -25,8 +25,8 @@ async fn backlog() -> Result<()> {
 }
 
 /// Needs an outage between its two lines of output.
-async fn withdrawal() -> Result<()> {
-    let relay = Options::new().withdraw_on_drop().connect("local").await?;
+async fn withdrawal(options: Options) -> Result<()> {
+    let relay = options.connect("local").await?;
     println!("connected");
     while relay.is_connected() {
         sleep(MOMENT).await;
@@ -37,8 +37,9 @@ async fn withdrawal() -> Result<()> {
     assert!(timeout(MOMENT, relay.call("desk", "hang", ""))
         .await
         .is_err());
+    drop(relay.call_with("desk", "hang", "", Call::new().withdraw_on_drop()));
     drop(relay.publish("news", "never polled"));
-    relay.flush().await?;
+    relay.lookup_within("desk", MOMENT).await.unwrap_err(); // the client has seen all drops by then
     println!("withdrawn");
     relay.publish("news", "wanted").await?;
     relay.call("desk", "echo", "").await?;
@@ -73,7 +74,8 @@ fn main() -> Result<()> {
         .unwrap();
     match env::args().nth(1).unwrap().as_str() {
         "backlog" => runtime.block_on(backlog()),
-        "withdrawal" => runtime.block_on(withdrawal()),
+        "default" => runtime.block_on(withdrawal(Options::new())),
+        "withdraw_on_drop" => runtime.block_on(withdrawal(Options::new().withdraw_on_drop())),
         _ => runtime.block_on(destructor()),
     }
 }

@@ -21,7 +21,7 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	relay, err := twofold.Connect(ctx, os.Args[1], twofold.Identity("app.key"), twofold.NoWait(), twofold.KeepDialling())
+	relay, err := twofold.Connect(ctx, os.Args[1], twofold.Identity("app.key"), twofold.NoWait())
 	if err != nil {
 		log.Fatal(err)
 	}
