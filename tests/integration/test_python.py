@@ -392,9 +392,77 @@ def test_concurrent_publishes_keep_their_order_and_wait_for_room(world):
             channels = 300 if lib.QUICK else 3000
             acks = await asyncio.gather(*(relay.publish(f"d/{i % channels}", "x") for i in range(2 * channels)))
             assert [ack.seq for ack in acks] == [1] * channels + [2] * channels
+            for _ in range(count):
+                assert await relay.publish("c", body, wait=False) is None
+            assert (await relay.publish("c", body)).seq == 2 * count + 1
 
     server = memory_relay(world)
     asyncio.run(main())
+
+
+def test_queued_publishes_return_without_the_relay_keep_their_order_and_are_bounded(world):
+    server = memory_relay(world)
+    server.program.kill()
+    sent = [b"%d" % number for number in range(1000)]
+    with connect(world, server, wait=False) as relay:
+        assert [relay.publish("c", body, wait=False) for body in sent] == [None] * len(sent)
+        with raises(twofold.Timeout, "timeout") as caught:
+            for _ in range(1000):
+                relay.publish("c", bytes(200000), wait=False, timeout=0.2)
+                sent.append(bytes(200000))
+        assert not caught[0].sent
+        relay.publish("quiet", "x", wait=False)
+        server.start()
+        assert relay.publish("c", "last").seq == len(sent) + 1
+        assert bodies(relay.subscribe("c", start="first"), len(sent)) == sent
+        relay.publish("quiet", "y", wait=False)
+        relay.close(timeout=None)
+    with connect(world, server) as relay:
+        assert bodies(relay.subscribe("quiet", start="first"), 2) == [b"x", b"y"]
+
+
+def test_queued_publish_that_fails_is_raised_by_the_call_the_flush_or_the_close(world):
+    server = memory_relay(world)
+    relay = connect(world, server)
+    with raises(twofold.Invalid, "usage"):
+        relay.publish("no name", "x", wait=False)
+    with raises(ValueError, "receipt"):
+        relay.publish("c", "x", wait=False, receipt=True)
+    relay.publish("c", "x", wait=False)
+    with raises(twofold.Invalid, "message_too_large"):
+        relay.publish("c", bytes(2 << 20), wait=False)
+    relay.publish("c", "x", wait=False)
+    relay.publish("c", "x", wait=False, priority="hihg")
+    with raises(twofold.Invalid, "usage"):
+        relay.flush()
+    relay.flush()
+    change_channel(world, server, "close", "c")
+    relay.publish("c", "x", wait=False)
+    with raises(twofold.Refused, "channel_closed"):
+        relay.close(timeout=None)
+    relay.close()
+    with raises(twofold.Closed, "closed"):
+        relay.publish("c", "x", wait=False)
+    server.program.kill()
+    relay = connect(world, server, wait=False)
+    for body in "abc":
+        relay.publish("d", body, wait=False)
+    with raises(twofold.Timeout, "timeout") as caught:
+        relay.close(timeout=0.1)
+    assert caught[0].message.endswith(": 3")
+
+
+def test_queued_publishes_reach_a_spool_before_the_close_returns(world):
+    server, sent = memory_relay(world), [b"%d" % number for number in range(MANY)]
+    server.program.kill()
+    relay = connect(world, server, spool=world.path("spool"))
+    for body in sent:
+        relay.publish("c", body, wait=False)
+    relay.close(timeout=0)
+    server.start()
+    with connect(world, server, spool=world.path("spool")) as relay:
+        relay.flush()
+        assert bodies(relay.subscribe("c", start="first"), MANY) == sent
 
 
 def test_asyncio_subscribes_confirms_serves_and_survives_cancellation(world):

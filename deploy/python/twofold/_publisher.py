@@ -1,15 +1,19 @@
 """Publishes in order per channel, and holds messages back while there is no room or no route."""
+import math
 import time
 from collections import OrderedDict
 from ctypes import Array, c_char_p, c_size_t
 from itertools import islice
 
 from . import _library as tf
-from ._engine import NOTICE_AFTER, Engine, Request, Wait, Waits, warn
-from ._values import Ack, AckWithReceipt, Copy, Error, Refused
+from ._engine import HURRIED_CLOSE, NOTICE_AFTER, Engine, Request, Wait, Waits, warn
+from ._values import Ack, AckWithReceipt, Copy, Error, Refused, Timeout
 
 SPOOLED = Ack(0, False)
 BATCH_MAX = 256  # messages for one sync; more would save little, and a full spool is offered them again
+CREDIT = 256 * 1024  # bytes of a channel that may be queued without asking the engine for room
+ITEM_BYTES = 512  # charged for a message, besides its body
+CREDITED_CHANNELS = 256
 
 
 def read_ack(event: int, has_receipt: bool) -> Ack:
@@ -26,6 +30,7 @@ def read_ack(event: int, has_receipt: bool) -> Ack:
 class Publish(Request[Ack]):
     timeout_text = "the message was not acknowledged in time"
     has_receipt = False
+    only_queues = False  # it is finished when the library has the message
 
     def __init__(self, publisher: "Publisher", name: bytes, body: bytes, options: "Array[c_char_p] | None",
                  deadline: float) -> None:
@@ -41,6 +46,9 @@ class Publish(Request[Ack]):
     def withdraw(self) -> None:
         self.publisher.remove(self)
 
+    def report(self, error: Error) -> None:
+        self.publisher.report(error, was_queued=True)
+
 
 class Publisher:
     def __init__(self, engine: Engine, has_spool: bool) -> None:
@@ -48,18 +56,51 @@ class Publisher:
         self._has_spool = has_spool
         self._queues: dict[bytes, OrderedDict[int, Publish]] = {}
         self._flushes = Waits()
-        self._refusal: Refused | None = None  # the last one that no caller was waiting for
+        self._credits: dict[bytes, int] = {}
+        self._unacked: set[int] = set()  # the cookies of queued messages, without a spool
+        self._has_queued_failure = False
+        self._refusal: Error | None = None  # the last one that no caller was waiting for
         self._is_reported = True
         self._warn_at = 0.0
         if has_spool:  # a short program may end before its first connection
             engine.connecting_until = time.monotonic() + NOTICE_AFTER
             engine.spooler = self
+        engine.has_queued = self.has_queued
         engine.handlers.update(ack=self._ack, refused=self._refused)
 
     def until_flushed(self, deadline: float) -> Wait:
         wait = Wait(self._engine, self._flushes, self._is_flushed, deadline, sent=True)
         wait.timeout_text = "the messages were not acknowledged in time"
         return wait
+
+    def enqueue(self, request: Publish) -> bool:
+        """Any thread. Returns False if the caller has to post the request, wait for it and call `renew_credit`.
+
+        The first message of a channel waits, and so do a large one and one in every few hundred. That bounds the
+        queue, and reports an invalid name or size at once."""
+        request.only_queues = self._engine.queues_publishes = True
+        request.timeout_text = "the queue is full"
+        credit = self._credits.pop(request.name, 0) - len(request.body) - ITEM_BYTES
+        if credit < 0 or self._engine.error:
+            return False
+        self._credits[request.name] = credit
+        request.deadline, request.is_unattended = math.inf, True
+        self._engine.post(request)
+        return True
+
+    def renew_credit(self, name: bytes) -> None:
+        """Any thread."""
+        if len(self._credits) >= CREDITED_CHANNELS:
+            self._credits.clear()
+        self._credits[name] = CREDIT
+
+    def report(self, error: Error, was_queued: bool) -> None:
+        """Of a message whose publish has returned."""
+        self._has_queued_failure = self._has_queued_failure or was_queued
+        self._refusal, self._is_reported = error, False
+        if time.monotonic() >= self._warn_at:  # each warning takes a thread
+            self._warn_at = time.monotonic() + NOTICE_AFTER
+            warn("a message was not stored, although its publish had returned: %s", error)
 
     def add(self, request: Publish) -> None:
         if request.name in self._queues:
@@ -88,9 +129,27 @@ class Publisher:
     def is_busy(self) -> bool:
         if self._has_spool:
             return bool(self._queues) or self._is_sending()
-        return any(isinstance(request, Publish) for request in self._engine.requests.values())
+        return bool(self._unacked) or any(isinstance(request, Publish) for request in self._engine.requests.values())
+
+    def has_queued(self) -> bool:
+        return bool(self._unacked or self._unattended())
+
+    def _unattended(self) -> list[Publish]:
+        return [each for queue in self._queues.values() for each in queue.values() if each.is_unattended]
+
+    def _end_queued(self) -> None:
+        """The close raises what no flush has."""
+        unattended = self._unattended()
+        for request in unattended:
+            self._engine.finish(request, SPOOLED)  # they are reported together
+        if left := len(self._unacked) + len(unattended):
+            self._engine.close_error = Timeout("timeout", f"queued messages were not acknowledged: {left}")
+            warn("%s", self._engine.close_error.message, wait=HURRIED_CLOSE)
+        elif self._has_queued_failure and not self._is_reported:
+            self._engine.close_error = self._refusal
 
     def end(self) -> None:
+        self._end_queued()
         if not self._has_spool and tf.peer_number(self._engine.peer, b"held"):
             warn("messages that waited for an unmetered uplink were discarded; a spool would keep them")
         self._queues.clear()
@@ -109,7 +168,7 @@ class Publisher:
 
     def _send(self, request: Publish) -> bool:
         """Returns False if it has to wait."""
-        if not self._engine.connected:
+        if not self._engine.connected and not request.only_queues:
             return False
         err = tf.peer_send(self._engine.peer, request.name, request.body, len(request.body), request.options,
                            request.cookie)
@@ -117,6 +176,9 @@ class Publisher:
             return False
         if err:
             self._engine.fail(request, tf.last_error())
+        elif request.only_queues:
+            self._unacked.add(request.cookie)
+            self._engine.finish(request, SPOOLED)
         else:
             request.sent = True
         return True
@@ -140,20 +202,24 @@ class Publisher:
                     self._engine.finish(request, SPOOLED)
 
     def _ack(self, event: int) -> None:
-        if not self._has_spool and (request := self._engine.requests.get(tf.event_number(event, b"cookie"))):
+        if self._has_spool:
+            return
+        cookie = tf.event_number(event, b"cookie")
+        self._unacked.discard(cookie)
+        if request := self._engine.requests.get(cookie):
             self._engine.finish(request, read_ack(event, isinstance(request, Publish) and request.has_receipt))
 
     def _refused(self, event: int) -> None:
         code, text = tf.event_reason(event)
-        if not self._has_spool and (request := self._engine.requests.get(tf.event_number(event, b"cookie"))):
+        cookie = tf.event_number(event, b"cookie")
+        if not self._has_spool and (request := self._engine.requests.get(cookie)):
             self._engine.fail(request, Refused(code, text))
             return
         if channel := tf.event_text(event, b"channel"):
             text = f"{channel}: {text}"
         if is_kept := self._has_spool and tf.event_number(event, b"retryable") != 0:
             text += "; the messages stay in the spool"
-        self._refusal, self._is_reported = Refused(code, text), False
-        self._refusal.sent = is_kept
-        if time.monotonic() >= self._warn_at:  # each warning takes a thread
-            self._warn_at = time.monotonic() + NOTICE_AFTER
-            warn("a message was not stored, although its publish had returned: %s", self._refusal)
+        refusal = Refused(code, text)
+        refusal.sent = is_kept
+        self.report(refusal, was_queued=cookie in self._unacked)
+        self._unacked.discard(cookie)
