@@ -106,6 +106,9 @@ TF_MUST_CHECK tf_err tf_async_subscribe(tf_async *client, const char *name, cons
 /* Reports that the program has taken the subscription's oldest `count` messages and gaps. Delivery pauses while 512 KiB
  * are not taken, so a program can pull all events at once and queue them for its consumers. */
 void tf_async_taken(tf_async *client, uint64_t cookie, size_t count);
+/* The library hands out no expired message. A program that queues messages can ask again with their "deadline", from any
+ * thread. Steps of the clock do not affect the answer. False for 0: no expiry, or a relay of release 0.8. */
+bool tf_deadline_has_passed(uint64_t deadline);
 /* Like tf_sub_confirm_name and tf_sub_done. A durable subscription's message has the number "history", which stands for
  * its subscription, channel and epoch. Once any of those has ended, these have no effect. */
 tf_err tf_async_confirm(tf_async *client, uint64_t history, uint64_t seq);

@@ -87,7 +87,7 @@ static const struct kind {
     [TF_FINDING_CLOCK_OK] = {OK, "clock", "clock_ok", NULL},
     [TF_FINDING_CLOCK_OFFSET] =
         {WARNING, "clock", "clock_offset",
-         "Synchronize both clocks, for example with `timedatectl set-ntp true`. Message expiry depends on them."},
+         "Synchronize both clocks, for example with `timedatectl set-ntp true`. Timestamps and tokens depend on them."},
     [TF_FINDING_CLOCK_UNKNOWN] = {WARNING, "clock", "clock_unknown",
                                   "Upgrade the relay, or compare `date -u` on both machines."},
 };

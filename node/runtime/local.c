@@ -7,6 +7,7 @@
 #include "node/runtime/own_keys.h"
 #include "node/runtime/remote.h"
 #include "node/sys/clocks.h"
+#include "proto/twofold_async.h"
 
 tf_hub *tf_local_hub_enter(tf_node *node)
 {

@@ -1,6 +1,7 @@
 /* Turns the events of a peer's client into events of the node. */
 #include "node/runtime/node_internal.h"
 #include "node/runtime/peer.h"
+#include "proto/twofold_async.h"
 
 tf_slice tf_gap_text(tf_slice reason)
 {
