@@ -58,6 +58,7 @@ static twofold_result failure(const char *code, const char *text)
 
 #define DECLARE(result, name, ...) result name(__VA_ARGS__);
 FUNCTIONS(DECLARE)
+DECLARE(bool, tf_deadline_has_passed, uint64_t)
 
 twofold_result twofold_load(void)
 {
@@ -68,6 +69,7 @@ twofold_result twofold_load(void)
 
 #define DECLARE(result, name, ...) static result (*name)(__VA_ARGS__);
 FUNCTIONS(DECLARE)
+DECLARE(bool, tf_deadline_has_passed, uint64_t) /* libtwofold 0.8 lacks it, and gives no message a deadline */
 
 /* The variable may be meant for an older Python package, so the loader's own choice comes first. */
 static void *open_library(void)
@@ -86,6 +88,7 @@ twofold_result twofold_load(void)
         return failure("no_library", dlerror());                                                                       \
     }
     FUNCTIONS(LOAD)
+    tf_deadline_has_passed = dlsym(library, "tf_deadline_has_passed");
     return (twofold_result){.has_failed = false};
 }
 
@@ -203,6 +206,7 @@ twofold_event twofold_pull(uintptr_t client)
         to.history = tf_event_number(from, "history");
         to.timestamp_ms = tf_event_number(from, "timestamp_ms");
         to.expires_ms = tf_event_number(from, "expires_ms");
+        to.deadline = to.expires_ms != 0 ? tf_event_number(from, "deadline") : 0;
         to.source_seq = tf_event_number(from, "source_seq");
         to.source_time = to.source_seq != 0 ? tf_event_number(from, "source_time") : 0;
         to.channel = bytes_of(from, "channel");
@@ -236,6 +240,11 @@ twofold_event twofold_pull(uintptr_t client)
         to.text = bytes_of(from, "text");
     }
     return to;
+}
+
+bool twofold_has_passed(uint64_t deadline)
+{
+    return tf_deadline_has_passed(deadline);
 }
 
 void twofold_free(uintptr_t client)

@@ -79,7 +79,7 @@ typedef struct twofold_event {
     uintptr_t handle; /* 0: there is no event */
     int kind;
     bool duplicate, sent, has_receipt;
-    uint64_t cookie, seq, first, history, timestamp_ms, expires_ms, source_seq, source_time;
+    uint64_t cookie, seq, first, history, timestamp_ms, expires_ms, deadline, source_seq, source_time;
     uint64_t object, references, promise, timeout_ms;
     twofold_bytes channel, body, meta, id, client_id, sender, fingerprint, method, code, text;
 } twofold_event;
@@ -90,6 +90,7 @@ twofold_result twofold_run(uintptr_t client, twofold_command command, const char
                            const uint64_t *references);
 int twofold_fd(uintptr_t client);
 twofold_event twofold_pull(uintptr_t client);
+bool twofold_has_passed(uint64_t deadline);
 void twofold_free(uintptr_t client);
 uint64_t twofold_reference(uintptr_t event, size_t index);
 

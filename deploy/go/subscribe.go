@@ -6,6 +6,7 @@ import "C"
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log"
 	"sync"
 	"time"
@@ -22,12 +23,13 @@ type Message struct {
 	ClientID    string    // the sender's id for it
 	Sender      string    // the node id of the sender's key
 	Time        time.Time // when it was stored
-	Expires     time.Time // zero: never. It can pass while the message waits in the client
+	Expires     time.Time // zero: never
 	SourceSeq   uint64    // after a bridge: its Seq at the source; otherwise 0
 	SourceTime  time.Time // likewise its Time
 
-	relay   *Relay
-	history C.uint64_t
+	relay    *Relay
+	history  C.uint64_t
+	deadline C.uint64_t
 }
 
 // Done marks a durable subscription's message as finished. The stored position moves only past
@@ -43,6 +45,12 @@ func (m *Message) finish(verb C.twofold_verb) error {
 	}
 	_, err := m.relay.run(command{verb: verb, subject: m.history, number: C.uint64_t(m.Seq)})
 	return err
+}
+
+// skip finishes a message that has expired in the buffer.
+func (m *Message) skip() Gap {
+	m.relay.notify(command{verb: C.VERB_DONE, subject: m.history, number: C.uint64_t(m.Seq)})
+	return Gap{m.Channel, m.Seq, 1, "expired", fmt.Sprintf(`message %d was skipped: "expired"`, m.Seq)}
 }
 
 // A Gap reports messages that cannot be delivered, or a channel that a pattern has lost.
@@ -94,7 +102,10 @@ func (s *Subscription) Next(ctx context.Context) (*Message, error) {
 	for ctx.Err() == nil {
 		switch item := s.pop().(type) {
 		case *Message:
-			return item, nil
+			if item.deadline == 0 || !C.twofold_has_passed(item.deadline) {
+				return item, nil
+			}
+			s.onGap(item.skip())
 		case Gap:
 			s.onGap(item)
 		case error:
@@ -215,6 +226,7 @@ func (r *Relay) readMessage(e *event) *Message {
 		SourceSeq:   uint64(e.source_seq),
 		relay:       r,
 		history:     e.history,
+		deadline:    e.deadline,
 	}
 	if e.expires_ms != 0 {
 		m.Expires = time.UnixMilli(int64(e.expires_ms))

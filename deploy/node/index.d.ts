@@ -213,7 +213,7 @@ export interface Message {
   readonly sender: string;
   /** When it was stored. */
   readonly time: Date;
-  /** When it expires. That time can pass while the message waits in the client. */
+  /** When it expires. */
   readonly expires?: Date;
   /** After a bridge: its seq at the source. */
   readonly sourceSeq?: number;

@@ -109,7 +109,7 @@ def await_state(client, connected):
     client.out.wait(lambda: client.out.text().rpartition("connected ")[2].startswith(connected), connected)
 
 
-def start_on_controlled_disk(world, language):
+def start_on_controlled_machine(world, language):
     env = dict(world.env)
     disk = machine.control(world)
     preload = python_package.environment()["LD_PRELOAD"] + " " + world.env["LD_PRELOAD"]
@@ -194,6 +194,60 @@ def message_has_its_expiry(world, network, language):
             assert int(client.do("expiry")[0]) == expected
 
 
+@in_each_client()
+def message_that_expires_in_the_client_is_a_gap(world, network, language):
+    client, clock = start_on_controlled_machine(world, language)
+    client.do("connect", "local")
+    for channel, options in ("news", {"durable": "d"}), ("news2", {}):
+        client.do("subscribe", channel, **options)
+        with network.connect() as python:
+            for lifetime in None, 600, 7200, 600, None:
+                python.publish(channel, "", expires=lifetime)
+        client.do("publish", "desk", 0)  # its ack follows the messages
+        for seq in 1, 3, 5:
+            assert take(client) == [seq]
+            client.reply(client.start("done", seq // 2))
+            clock.stepped_s += machine.DAY
+            clock.passed_s += 601
+        gaps = [line for line in client.out.text().splitlines() if line.startswith(f"gap {channel} ")]
+        assert gaps == [f"gap {channel} expired {seq} 1" for seq in (2, 4)]
+    client.do("close", timeout=PATIENT)
+    assert position(world) == 6
+
+
+@in_each_client()
+def lifetime_holds_with_a_wrong_clock(world, network, language):
+    client, clock = start_on_controlled_machine(world, language)
+    clock.stepped_s = -3650 * machine.DAY
+    client.do("connect", "local")
+
+    def check(channel, began):
+        with network.connect() as python, python.subscribe(channel, start="first") as news:
+            assert began - 2 <= news.next().expires.timestamp() - 3600 <= time.time() + 2, channel
+
+    ttl = "3600000ms" if language == "c" else 3600000
+    for number, clock.stepped_s in enumerate((clock.stepped_s, -600, machine.DAY)):
+        began = time.time()
+        client.do("publish", f"news{number}", 0, ttl=ttl)
+        check(f"news{number}", began)
+    network.now("kill depot")
+    if language in LANGUAGES:
+        await_state(client, "false")
+    elif language != "c":
+        client.err.wait_for("waiting for the relay")
+    command = {"c": "abandon news 0", "aio": "stream news 1 0"}.get(language, "publish news 0")
+    began, queued = time.time(), client.start(command, ttl=ttl)
+    if language in LANGUAGES:
+        client.fails("call", "desk", "echo", 0, timeout=1)  # the publish has started by then
+    elif language != "python":  # which shares its queue with aio, and cannot tell
+        client.out.wait_for(queued if language == "c" else "queued 0")
+    clock.stepped_s = -600
+    network.heal()
+    client.result(queued)
+    client.do("flush")
+    check("news", began)
+
+
 @in_each_language(languages=("c", *LANGUAGES))  # Python has no publish without a wait
 def unread_failure_fails_the_flush_or_the_close(world, network, language):
     client = connect(world, language)
@@ -247,7 +301,7 @@ def publisher_waits_for_room_and_keeps_the_order(world, network, language):
 
 @in_each_client()
 def spooled_publishes_share_a_sync_and_wait_for_it(world, network, language):
-    client, disk = start_on_controlled_disk(world, language)
+    client, disk = start_on_controlled_machine(world, language)
     client.do("connect", "local", spool="outbox")
     client.do("publish", "news", 1)
     client.do("flush")
@@ -282,7 +336,7 @@ def burst_beyond_the_size_of_its_spool_keeps_the_order(world, network, language)
 
 @in_each_language(languages=("aio", "node"))
 def failed_sync_fails_the_burst(world, _network, language):
-    client, disk = start_on_controlled_disk(world, language)
+    client, disk = start_on_controlled_machine(world, language)
     client.do("connect", "local", spool="outbox")
     client.do("publish", "news", 1)
     disk.fails_syncs = 1

@@ -3,7 +3,7 @@ const { setImmediate } = require("node:timers/promises");
 const check = require("./arguments.js");
 const { makeClosable } = require("./closable.js");
 const { abortError, libraryError } = require("./error.js");
-const { event, Field, Type, Verb } = require("./native.js");
+const { addon, event, Field, Type, Verb } = require("./native.js");
 
 /**
  * @typedef {import("./error.js").TwofoldError} TwofoldError
@@ -18,6 +18,7 @@ const DATE_MAX = 8.64e15; // ms; a later Date is invalid
 class Message {
   #client;
   #history = event.number(Field.history);
+  #deadline = event.number(Field.deadline);
 
   /** @param {Client} client whose current event is the message */
   constructor(client) {
@@ -36,6 +37,18 @@ class Message {
     this.expires = expires ? new Date(Math.min(expires, DATE_MAX)) : undefined;
     this.sourceSeq = event.number(Field.source_seq) || undefined;
     this.sourceTime = sourceTime ? new Date(sourceTime) : undefined;
+  }
+
+  /**
+   * Finishes a message that has expired in the buffer, and returns its gap.
+   * @param {Message | Gap} item
+   * @returns {Message | Gap}
+   */
+  static unlessExpired(item) {
+    if (!(item instanceof Message) || item.#deadline === 0 || !addon.hasPassed(item.#deadline)) return item;
+    item.done();
+    const { channel, seq } = item;
+    return { channel, first: seq, count: 1, code: "expired", text: `message ${seq} was skipped: "expired"` };
   }
 
   get text() {
@@ -120,8 +133,9 @@ class Subscription {
     if (this.#yielding) await this.#yielding;
     while (!this.#isClosed && !this.#client.isClosing) {
       if (signal?.aborted) throw abortError(signal);
-      const item = this.#items.shift();
-      if (item) {
+      const oldest = this.#items.shift();
+      if (oldest) {
+        const item = Message.unlessExpired(oldest);
         this.#client.notify(Verb.taken, this.#cookie, 1);
         if (item instanceof Message) return { value: item, done: false };
         await this.#onGap(item);

@@ -78,12 +78,16 @@ def deadline(timeout: object) -> float:
     return math.inf if timeout is None or timeout == math.inf else time.monotonic() + seconds("timeout", timeout)
 
 
-def expiry(value: object) -> bytes:
-    """Returns milliseconds since 1970."""
-    when = value.timestamp() if isinstance(value, datetime) else time.time() + seconds("expires", value)
+def expiry(value: object) -> dict[bytes, bytes]:
+    """Returns a send's options. With the deadline, a step of the clock while the message is queued changes nothing."""
+    now = time.time()
+    when = value.timestamp() if isinstance(value, datetime) else now + seconds("expires", value)
     if when < 1:
         raise ValueError("expires must be after 1970")
-    return b"%d" % (when * 1000)
+    options = {b"expires_ms": b"%d" % (when * 1000)}
+    if 1 <= (microseconds := (when - now + time.clock_gettime(time.CLOCK_BOOTTIME)) * 1e6) < 2**63:
+        options[b"deadline"] = b"%d" % microseconds
+    return options
 
 
 def start(value: object) -> bytes:

@@ -37,7 +37,7 @@ pub struct Message {
     pub sender: String,
     /// When it was stored.
     pub time: SystemTime,
-    /// When it expires. That time can pass while the message waits in the client.
+    /// When it expires.
     pub expires: Option<SystemTime>,
     /// After a bridge: its number at the source.
     pub source_seq: Option<u64>,
@@ -45,6 +45,7 @@ pub struct Message {
     pub source_time: Option<SystemTime>,
     handle: Arc<Handle>,
     history: u64,
+    deadline: u64,
 }
 
 impl Message {
@@ -63,6 +64,7 @@ impl Message {
         let time = |ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms));
         let optional = |field| Some(event.number(field)).filter(|&number| number != 0);
         let source_seq = optional("source_seq\0");
+        let expires_ms = optional("expires_ms\0");
         Self {
             channel: event.text("channel\0"),
             seq: event.number("seq\0"),
@@ -73,11 +75,27 @@ impl Message {
             client_id: event.text("client_id\0"),
             sender: event.text("sender\0"),
             time: time(event.number("timestamp_ms\0")).unwrap_or(UNIX_EPOCH),
-            expires: optional("expires_ms\0").and_then(time),
+            expires: expires_ms.and_then(time),
             source_seq,
             source_time: source_seq.and_then(|_| time(optional("source_time\0")?)),
             handle: client.handle.clone(),
             history: event.number("history\0"),
+            deadline: expires_ms.map_or(0, |_| event.number("deadline\0")),
+        }
+    }
+
+    fn has_expired(&self) -> bool {
+        self.handle.has_passed(self.deadline)
+    }
+
+    /// Finishes a message that has expired in the buffer.
+    fn skip(self) -> Gap {
+        self.done();
+        Gap {
+            channel: self.channel,
+            seqs: self.seq..self.seq + 1,
+            code: "expired".into(),
+            message: format!("message {} was skipped: \"expired\"", self.seq),
         }
     }
 }
@@ -362,6 +380,9 @@ impl Future for Next {
             }
             match self.feed.pop(self.cookie, self.number, context.waker())? {
                 Poll::Ready(Some(Item::Gap(gap))) => self.feed.report(gap),
+                Poll::Ready(Some(Item::Message(message))) if message.has_expired() => {
+                    self.feed.report(message.skip())
+                }
                 Poll::Ready(Some(Item::Message(message))) => return Poll::Ready(Ok(Some(message))),
                 Poll::Ready(None) => return Poll::Ready(Ok(None)),
                 Poll::Pending => return Poll::Pending,

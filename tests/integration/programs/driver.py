@@ -50,8 +50,8 @@ class Commands:
             with ThreadPoolExecutor(int(count)) as pool:
                 list(pool.map(publish, range(int(count))))
 
-    async def stream(self, channel, count, data):
-        started = [self.relay.publish(channel, body(data), id=f"n{number}") for number in range(int(count))]
+    async def stream(self, channel, count, data, **options):
+        started = [self.relay.publish(channel, body(data), id=f"n{number}", **options) for number in range(int(count))]
         outcomes = asyncio.gather(*map(settled, started))
         await asyncio.sleep(0)  # lets each of them start
         print("queued", len(started) - 1, flush=True)
