@@ -45,7 +45,8 @@ static void release_held(tf_router *r, tf_record *promise)
 static bool denies_start(const tf_value *value)
 {
     const tf_slice codes[] = {tf_slice_str(TF_CALL_EXPIRED), tf_slice_str("cancelled"), tf_slice_str("not_found"),
-                              tf_slice_str("forbidden"),     tf_slice_str("draining"),  tf_slice_str("unavailable")};
+                              tf_slice_str("forbidden"),     tf_slice_str("draining"),  tf_slice_str("unavailable"),
+                              tf_slice_str("overloaded"),    tf_slice_str("revoked")};
     for (size_t i = 0; value->kind == TF_RESOLUTION_REJECTION && i < sizeof(codes) / sizeof(codes[0]); i++) {
         if (tf_router_has_code(value->data, codes[i])) {
             return true;

@@ -235,12 +235,12 @@ def lifetime_holds_with_a_wrong_clock(world, network, language):
         await_state(client, "false")
     elif language != "c":
         client.err.wait_for("waiting for the relay")
-    command = {"c": "abandon news 0", "aio": "stream news 1 0"}.get(language, "publish news 0")
-    began, queued = time.time(), client.start(command, ttl=ttl)
+    command = {"c": "abandon news 0", "python": "abandon news 0", "aio": "stream news 1 0"}
+    began, queued = time.time(), client.start(command.get(language, "publish news 0"), ttl=ttl)
     if language in LANGUAGES:
         client.fails("call", "desk", "echo", 0, timeout=1)  # the publish has started by then
-    elif language != "python":  # which shares its queue with aio, and cannot tell
-        client.out.wait_for(queued if language == "c" else "queued 0")
+    else:
+        client.out.wait_for("queued 0" if language == "aio" else queued)
     clock.stepped_s = -600
     network.heal()
     client.result(queued)
@@ -248,7 +248,20 @@ def lifetime_holds_with_a_wrong_clock(world, network, language):
     check("news", began)
 
 
-@in_each_language(languages=("c", *LANGUAGES))  # Python has no publish without a wait
+@in_each_client()
+def publish_that_only_queues_returns_in_an_outage_and_fails_a_hasty_close(world, network, language):
+    patient, hasty = connect(world, language), connect(world, language)
+    network.now("both blackhole")
+    for number in range(3):
+        patient.do("abandon", "news", number)
+    hasty.do("abandon", "news2", 0)
+    assert hasty.fails("close", timeout=100).startswith("timeout")
+    network.heal()
+    patient.do("close", timeout=PATIENT)
+    assert world.twofold("cat", "news").succeeds() == b"\n\0\n\0\0\n"
+
+
+@in_each_client()
 def unread_failure_fails_the_flush_or_the_close(world, network, language):
     client = connect(world, language)
     expected = [] if differs(language, "A publish fails, and nobody reads its outcome") else ["error", "forbidden"]
@@ -371,6 +384,28 @@ def test_client_outlasts_a_refusal_of_its_key_unless_it_asks_to_stop(world):
             lib.until(lambda: strict.reply(strict.start("publish", "news", 0))[0] != "error")
         else:
             assert strict.fails("publish", "news", 0) == "unauthorized"
+
+
+def test_enrolled_client_continues_after_its_removal_and_a_new_invitation(world):
+    relay = depots.Depot(world)
+    clients = {language: start(world, language) for language in CLIENTS}
+    for name in *CLIENTS, "operator":
+        depots.enroll(world, relay.invite(name, *["--group", "ops"] * (name == "operator")), name).succeeds()
+    for name, client in clients.items():
+        client.do("connect", relay.relay.uri, identity=world.key(name))
+        client.do("subscribe", f"cars/{name}/news", durable="d")
+        client.do("serve", f"cars/{name}/desk")
+        relay.admin.command("peer", "rm", name).succeeds()
+    for name, client in clients.items():
+        if name in LANGUAGES:
+            client.out.wait_for("connected false unauthorized")
+        else:
+            client.err.wait_for("event=key_refused" if name == "c" else "waiting for the relay: ")
+        depots.enroll(world, relay.invite(name), name).succeeds()
+    for name, client in clients.items():
+        client.do("publish", f"cars/{name}/news", 0)
+        assert take(client) == [1]
+        lib.until(lambda: world.twofold("call", "operator", f"cars/{name}/desk", "echo", "").wait() == 0)
 
 
 @in_each_client()

@@ -14,7 +14,8 @@ from ._values import Closed, Error, Invalid, Refused, Timeout
 
 WAITING_CALLS = 1024  # per served object; more are rejected
 WAITING_BYTES = 16 * 1024 * 1024
-NOT_STARTED = "cancelled", "not_found", "forbidden", "draining", "unavailable"  # no call that has run inherits these
+# A call whose handler has answered with a promise does not inherit these codes.
+NOT_STARTED = "cancelled", "not_found", "forbidden", "draining", "unavailable", "overloaded", "revoked"
 
 current_job: ContextVar["Deadline | None"] = ContextVar("twofold.current_job", default=None)
 

@@ -40,6 +40,9 @@ class Commands:
     async def publish(self, channel, data, **options):
         return await settled(self.relay.publish(channel, body(data), **options))
 
+    async def abandon(self, channel, data, **options):
+        await settled(self.relay.publish(channel, body(data), wait=False, **options))
+
     async def flood(self, channel, count, data):
         def publish(_):
             return self.relay.publish(channel, body(data))
