@@ -34,11 +34,18 @@ bool ledger_is_own(const ledger *l, uint64_t seq, const struct view *v)
            (e->instance == 0 || e->instance == v->member->node->side.instance);
 }
 
+/* While all clocks agree, a lifetime is exact. A relay cannot tell a step of its clock from time switched off. */
 bool ledger_may_expire(const ledger *l, uint64_t seq)
 {
     const entry *e = &l->entries[seq];
-    int64_t expires_ms = e->by == NULL ? 0 : e->by->pub.sends[e->number].expires_ms;
-    return expires_ms != 0 && expires_ms <= l->relay->latest_ms;
+    if (e->by == NULL) {
+        return false;
+    }
+    const world *w = e->by->w;
+    const sent *s = &e->by->pub.sends[e->number];
+    const tf_time deadline = tf_dating_deadline(s->dating, s->expires_ms);
+    const tf_time tolerance = (w->has_jumped ? 2 * TF_SECOND : 0) + l->relay->jumped;
+    return deadline != 0 && deadline <= world_now(w) + tolerance;
 }
 
 /* -- which send is it? --------------------------------------------------------------------------------------------- */

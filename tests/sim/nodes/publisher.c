@@ -33,8 +33,10 @@ void publisher_make(struct view *v, unsigned count, uint32_t len, int64_t expire
     for (; count > 0 && p->made < PUBLISHER_SENDS_MAX && v->ledger->made < LEDGER_MAX; count--) {
         p->made++;
         v->ledger->made++;
-        int64_t expires_ms = expires_in_ms == 0 ? 0 : cluster_wall_ms(v->w->cluster, v->member->node) + expires_in_ms;
-        p->sends[p->made] = (sent){.len = len, .expires_ms = expires_ms};
+        const int64_t wall_ms = cluster_wall_ms(v->w->cluster, v->member->node);
+        p->sends[p->made] = (sent){.len = len,
+                                   .expires_ms = expires_in_ms == 0 ? 0 : wall_ms + expires_in_ms,
+                                   .dating = tf_dating_at(world_now(v->w), wall_ms)};
     }
     publisher_flush(v);
 }
@@ -45,7 +47,8 @@ static bool hand_out(view *v, unsigned number)
     char id[TF_CLIENT_ID_MAX];
     sent *s = &v->pub.sends[number];
     tf_time now = world_now(v->w);
-    tf_send send = {.body = publisher_body(v, number), .expires_ms = s->expires_ms, .cookie = number};
+    tf_send send = {
+        .body = publisher_body(v, number), .expires_ms = s->expires_ms, .dating = s->dating, .cookie = number};
     if (v->w->plan.own_ids) {
         send.client_id = tf_slice_of(id, publisher_client_id(v, number, id));
         send.was_sent = s->was_handed;

@@ -22,6 +22,7 @@ typedef struct sent {
     uint32_t len;
     uint64_t seq; /* where the store has it; 0: nowhere, as far as is known */
     int64_t expires_ms;
+    tf_dating dating;
     bool was_handed;   /* to a client, */
     tf_time handed_at; /* first */
     uint64_t instance; /* of the process that handed it out last */

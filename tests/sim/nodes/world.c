@@ -300,8 +300,6 @@ static void on_check(void *ctx)
     note_spent_budgets(w);
     for (unsigned i = 0; i < w->plan.relays; i++) {
         relay *r = &w->relays[i];
-        int64_t wall_ms = cluster_wall_ms(w->cluster, r->node);
-        r->latest_ms = wall_ms > r->latest_ms ? wall_ms : r->latest_ms;
         for (unsigned k = 0; r->changed && k < w->plan.channels; k++) {
             ledger_look(&r->ledgers[k]);
         }

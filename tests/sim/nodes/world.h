@@ -43,7 +43,7 @@ typedef struct relay {
     uint32_t rights_salt;
     uint64_t keep;       /* messages that it keeps of a channel now; 0: all */
     uint64_t keep_least; /* and at any time */
-    int64_t latest_ms;   /* its wall clock was never later */
+    tf_time jumped;      /* its wall clock, in either direction */
 } relay;
 
 typedef struct route_base {
@@ -97,6 +97,7 @@ struct world {
     uint64_t losses; /* of sessions */
     tf_time budget_spent_at; /* when a burst last used up the budget of a link; 0: never */
     tf_time latest;  /* by how much something came later than the way takes, where P3 is checked and nothing lost */
+    bool has_jumped; /* some wall clock */
 };
 
 /* Runs a world to its end; the trace. */

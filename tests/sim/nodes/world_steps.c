@@ -190,7 +190,12 @@ static void jump(world *w, const step *s)
     dice d = dice_of(s);
     sim_node *node = node_at(w, s);
     unsigned most = roll(&d, 2) == 0 ? 2000 : JUMP_MAX_MS;
-    cluster_shift_clock(node, (int64_t)roll(&d, 2 * most + 1) - most);
+    const int64_t shift_ms = (int64_t)roll(&d, 2 * most + 1) - most;
+    cluster_shift_clock(node, shift_ms);
+    w->has_jumped = true;
+    for (unsigned i = 0; i < w->plan.relays; i++) {
+        w->relays[i].jumped += w->relays[i].node == node ? (tf_time)(shift_ms < 0 ? -shift_ms : shift_ms) * TF_MS : 0;
+    }
 }
 
 static void set_disk(world *w, const step *s)
@@ -293,6 +298,7 @@ static void send_some(world *w, const step *s)
         count = 1 + count / 4;
     }
     int64_t expires = w->plan.expires && roll(&d, 2) == 0 ? 1 + (int64_t)roll(&d, 2000) : 0;
+    expires *= expires > 1500 ? 10 : 1; /* some outlast the tolerance of ledger_may_expire */
     publisher_make(v, count, len, expires);
 }
 
