@@ -56,6 +56,8 @@ bool tf_lane_channel_deleted(tf_lane *lane, uint64_t number, uint64_t head);
 void tf_lane_restart(tf_lane *lane);
 /* The peer has confirmed the clock, or tf_hub_clock_version has changed. */
 void tf_lane_follow_clock(tf_lane *lane, bool has_changed);
+/* tf_push_time_save, for a push. */
+bool tf_lane_save_lag(const tf_lane *lane);
 /* The node's traffic settings have changed. */
 void tf_lane_update_traffic(const tf_lane *lane);
 void tf_lane_drain(const tf_lane *lane);

@@ -46,7 +46,7 @@ tf_merge_tail tf_merge_tail_decode(const tf_store_cursor *cursor);
 typedef struct tf_time_note {
     uint64_t first;
     uint64_t below_ms; /* 0 deletes the cursor */
-    uint64_t lag_ms;
+    uint64_t lag_ms;   /* modulo 2^64, so it can also subtract */
 } tf_time_note;
 
 /* The cursor points into `name`. */

@@ -2,6 +2,7 @@
 
 #include "node/hub/hub_commit.h"
 #include "node/hub/hub_defer.h"
+#include "node/hub/hub_feed.h"
 #include "node/hub/hub_members.h"
 #include "node/hub/hub_names.h"
 #include "node/hub/hub_push.h"
@@ -84,6 +85,7 @@ static void init_tables(tf_hub *hub)
     tf_list_init(&hub->later);
     tf_list_init(&hub->deletion_listeners);
     tf_list_init(&hub->trim_holds);
+    tf_list_init(&hub->held.subscriptions);
     tf_list_init(&hub->lazy.cursors);
     tf_map_init(&hub->durables, mem, hub->hash_key);
     tf_hub_watchers_init(hub);
@@ -97,14 +99,16 @@ static void tick(tf_service *service)
     tf_hub_ready_tick(hub);
     tf_pattern_cursors_tick(hub);
     tf_hub_defer_tick(hub);
+    tf_hub_feed_tick(hub);
 }
 
 static tf_time deadline(const tf_service *service)
 {
     const tf_hub *hub = TF_CONST_CONTAINER(service, tf_hub, service);
     const tf_time commit_at = tf_time_min(tf_hub_defer_deadline(hub), tf_hub_pace_deadline(hub));
+    const tf_time answer_at = tf_time_min(tf_hub_ready_deadline(hub), tf_hub_feed_deadline(hub));
     return tf_time_min(tf_time_min(tf_hub_retention_deadline(hub), commit_at),
-                       tf_time_min(tf_hub_ready_deadline(hub), tf_pattern_cursors_deadline(hub)));
+                       tf_time_min(answer_at, tf_pattern_cursors_deadline(hub)));
 }
 
 static tf_err make_buffers(tf_hub *hub)
@@ -305,6 +309,11 @@ bool tf_hub_is_draining(const tf_hub *hub)
 bool tf_hub_is_drained(const tf_hub *hub)
 {
     return hub->draining && tf_hub_committing(hub) == 0;
+}
+
+uint64_t tf_hub_accepted(const tf_hub *hub)
+{
+    return hub->stats.accepted;
 }
 
 void tf_hub_get_stats(const tf_hub *hub, tf_hub_stats *out)

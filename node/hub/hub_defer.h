@@ -15,6 +15,7 @@ typedef struct tf_carrier {
     bool (*can_send)(const struct tf_carrier *carrier);
     bool (*carries)(const struct tf_carrier *carrier, const tf_activity *message); /* NULL: it carries all */
     uint64_t examined; /* the hub's count of deferred sends when it last asked */
+    bool is_push;      /* to a relay, which tells its time before anything is sent */
 } tf_carrier;
 
 /* Deferred sends go to the store as soon as it is free. Run the hub afterwards. Handlers may call it. */

@@ -54,10 +54,14 @@ void tf_hub_expiry_stamp(const tf_hub *hub, tf_pending *pending, int64_t timesta
     }
 }
 
-int64_t tf_hub_expiry(const tf_hub *hub, tf_slice channel, const tf_stored *message)
+static int64_t expiry(const tf_hub *hub, tf_slice channel, const tf_stored *message, bool is_strict)
 {
-    if (message->expires_ms == 0 || (tf_clock_note_of(message->instance) & TF_CLOCK_NOTE_LIFETIME) == 0) {
-        return tf_hub_date(hub, message->expires_ms);
+    if (message->expires_ms == 0) {
+        return 0;
+    }
+    if ((tf_clock_note_of(message->instance) & TF_CLOCK_NOTE_LIFETIME) == 0) {
+        const bool is_resumed = is_strict && tf_hub_precedes_suspect_boot(hub, channel, message->timestamp_ms);
+        return is_resumed ? tf_hub_resumed_date(hub, message->expires_ms) : tf_hub_date(hub, message->expires_ms);
     }
     tf_store_channel stored;
     int64_t latest_ms = INT64_MAX;
@@ -65,7 +69,18 @@ int64_t tf_hub_expiry(const tf_hub *hub, tf_slice channel, const tf_stored *mess
         latest_ms = tf_timeline_stored_by(stored.timeline, message->timestamp_ms);
     }
     const int64_t clock_ms = tf_stored_clock(message);
-    const int64_t shift_ms = tf_hub_clock_shift(hub, clock_ms, latest_ms);
+    const int64_t shift_ms =
+        is_strict ? tf_hub_strict_clock_shift(hub, clock_ms, latest_ms) : tf_hub_clock_shift(hub, clock_ms, latest_ms);
     const bool is_shifted = tf_expiry_is_shifted(message->expires_ms, clock_ms, shift_ms);
     return tf_expiry_shift(message->expires_ms, is_shifted ? 0 : shift_ms);
+}
+
+int64_t tf_hub_expiry(const tf_hub *hub, tf_slice channel, const tf_stored *message)
+{
+    return expiry(hub, channel, message, true);
+}
+
+int64_t tf_hub_push_expiry(const tf_hub *hub, tf_slice channel, const tf_stored *message)
+{
+    return expiry(hub, channel, message, false);
 }

@@ -16,5 +16,7 @@ void tf_hub_expiry_stamp(const tf_hub *hub, struct tf_pending *pending, int64_t 
 
 /* The message's expiry by the wall clock as it is now set; 0: never. */
 int64_t tf_hub_expiry(const tf_hub *hub, tf_slice channel, const tf_stored *message);
+/* The same for a push, which drops nothing for a clock that may be wrong: see tf_clock_history_strict_time_off. */
+int64_t tf_hub_push_expiry(const tf_hub *hub, tf_slice channel, const tf_stored *message);
 
 #endif

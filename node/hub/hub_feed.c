@@ -18,8 +18,9 @@
 #include "node/hub/readers.h"
 #include "node/hub/takeover.h"
 
-#define FEED_TURN 16u /* messages or runs for one subscription before the next one's turn */
-#define SKIPS_MAX 64u /* expired messages that one call of feed_next passes over */
+#define FEED_TURN 16u         /* messages or runs for one subscription before the next one's turn */
+#define SKIPS_MAX 64u         /* expired messages that one call of feed_next passes over */
+#define HOLD_REVIEW TF_SECOND /* nothing announces a message's expiry, or that a time service has confirmed the clock */
 
 struct tf_subscription {
     tf_outlet outlet; /* first */
@@ -43,6 +44,7 @@ struct tf_subscription {
     tf_list_node in_port;    /* the port's `all` */
     tf_list_node in_channel; /* channel->live, while next is above the head */
     tf_list_node in_lagging; /* the port's `lagging`, else */
+    tf_list_node in_held;    /* the hub's `held`, instead of those two: its next message may have expired */
     tf_list_node in_subscribers;
 };
 
@@ -66,10 +68,45 @@ void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t
                          .expires_ms = (uint64_t)stored->expires_ms};
 }
 
-static int64_t expiry_of(const tf_subscription *subscription, const tf_stored *stored)
+static bool is_push(const tf_subscription *subscription)
+{
+    return subscription->outlet.carrier != NULL && subscription->outlet.carrier->is_push;
+}
+
+static bool is_in_doubt(const tf_subscription *subscription, const tf_stored *stored)
 {
     const tf_outlet *outlet = &subscription->outlet;
-    return stored->expires_ms == 0 ? 0 : tf_hub_expiry(outlet->port->hub, tf_channel_name(outlet->channel), stored);
+    return stored->expires_ms != 0 && !subscription->with_expired && !is_push(subscription) &&
+           tf_hub_may_have_expired(outlet->port->hub, tf_channel_name(outlet->channel), stored->timestamp_ms,
+                                   stored->expires_ms);
+}
+
+/* A peer that pulls tells the time for its own subscriptions only, since anybody may claim any time. */
+static bool tells_time(const tf_subscription *subscription, int64_t *ahead_ms)
+{
+    const tf_conn *conn = subscription->outlet.port->conn;
+    return subscription->is_pull && !conn->clock.is_caller_doubted && tf_conn_clock_ahead(conn, ahead_ms) &&
+           *ahead_ms > -TF_CLOCK_LAG_LEAST_MS;
+}
+
+static bool must_wait_for_time(const tf_subscription *subscription, const tf_stored *stored)
+{
+    return is_in_doubt(subscription, stored) && !tells_time(subscription, &(int64_t){0});
+}
+
+static int64_t expiry_of(const tf_subscription *subscription, const tf_stored *stored)
+{
+    if (stored->expires_ms == 0) {
+        return 0;
+    }
+    const tf_hub *hub = subscription->outlet.port->hub;
+    const tf_slice channel = tf_channel_name(subscription->outlet.channel);
+    if (is_push(subscription)) {
+        return tf_hub_push_expiry(hub, channel, stored);
+    }
+    int64_t ahead_ms = 0;
+    const bool is_behind = is_in_doubt(subscription, stored) && tells_time(subscription, &ahead_ms) && ahead_ms > 0;
+    return tf_expiry_shift(tf_hub_expiry(hub, channel, stored), is_behind ? -ahead_ms : 0);
 }
 
 static bool is_pull(const tf_port *port, tf_slice cursor)
@@ -173,6 +210,7 @@ static void leave_live(tf_subscription *subscription)
 static void set_off(tf_subscription *subscription)
 {
     leave_live(subscription);
+    tf_list_remove(&subscription->in_held);
     tf_list_remove(&subscription->in_lagging);
     tf_source_sleep(&subscription->outlet.source);
 }
@@ -181,6 +219,7 @@ static void set_off(tf_subscription *subscription)
 static void set_lagging(tf_subscription *subscription)
 {
     leave_live(subscription);
+    tf_list_remove(&subscription->in_held);
     if (subscription->sent >= subscription->limit && subscription->over.len == 0) {
         tf_list_remove(&subscription->in_lagging);
     } else if (!tf_list_has(&subscription->in_lagging)) {
@@ -188,6 +227,31 @@ static void set_lagging(tf_subscription *subscription)
     }
     wake_source(subscription);
     tf_port_wake(subscription->outlet.port);
+}
+
+static void set_held(tf_subscription *subscription)
+{
+    set_off(subscription);
+    tf_list_append(&subscription->outlet.port->hub->held.subscriptions, &subscription->in_held);
+}
+
+tf_time tf_hub_feed_deadline(const tf_hub *hub)
+{
+    if (tf_hub_awaits_time(hub)) {
+        return hub->held.review_at;
+    }
+    return tf_list_is_empty(&hub->held.subscriptions) ? TF_NEVER : 0;
+}
+
+void tf_hub_feed_tick(tf_hub *hub)
+{
+    if (hub->rpc.now < tf_hub_feed_deadline(hub)) {
+        return;
+    }
+    hub->held.review_at = hub->rpc.now + HOLD_REVIEW;
+    for (tf_list_node *node; (node = tf_list_first(&hub->held.subscriptions)) != NULL;) {
+        set_lagging(TF_CONTAINER(node, tf_subscription, in_held));
+    }
 }
 
 void tf_hub_set_all_lagging(tf_channel *channel)
@@ -320,7 +384,7 @@ static bool run_add(run *r, const tf_subscription *subscription, const tf_stored
     bool suits = is_first || stored->epoch == r->id_epoch;
     int64_t expires_ms = expiry_of(subscription, stored);
     if (!suits || stored->meta.len > TF_META_SMALL || tf_hub_has_expired(subscription->outlet.port->hub, expires_ms) ||
-        needs_own_form(subscription, stored)) {
+        needs_own_form(subscription, stored) || must_wait_for_time(subscription, stored)) {
         return false;
     }
     r->id_epoch = stored->epoch;
@@ -591,6 +655,10 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription, size_t size)
         }
         if (has_skipped) {
             return feed_expired(subscription);
+        }
+        if (must_wait_for_time(subscription, &stored)) {
+            set_held(subscription);
+            return FED_OUT;
         }
         if (!channel->is_table && tf_hub_awaits_sender(hub, &stored.origin)) {
             return FED_LATER;

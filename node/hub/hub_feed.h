@@ -41,6 +41,9 @@ void tf_hub_subscription_over(tf_subscription *subscription, tf_slice reason);
 void tf_hub_restart_subscriptions(const tf_channel *channel, bool had_epoch);
 /* tf_hub_subscription_over for all of a channel. */
 void tf_hub_end_subscriptions(const tf_channel *channel, tf_slice reason);
+/* Subscriptions that wait for the time (tf_hub_awaits_time) look at their next message again. */
+tf_time tf_hub_feed_deadline(const tf_hub *hub);
+void tf_hub_feed_tick(tf_hub *hub);
 /* The head moves without a fan-out: all live subscriptions continue from the store. */
 void tf_hub_set_all_lagging(tf_channel *channel);
 /* A subscription of a port that is not patient has read all of the channel, and waits for its deferred sends. */

@@ -19,6 +19,17 @@ bool tf_timeline_first(tf_slice timeline, tf_mark *out)
     return timeline.len >= MARK_BYTES && tf_timeline_last(tf_slice_of(timeline.data, MARK_BYTES), out);
 }
 
+bool tf_timeline_first_from(tf_slice timeline, int64_t steady_ms, tf_mark *out)
+{
+    for (size_t i = 0; i < timeline.len / MARK_BYTES; i++) {
+        if (mark_at(timeline, i).steady_ms >= steady_ms) {
+            *out = mark_at(timeline, i);
+            return true;
+        }
+    }
+    return false;
+}
+
 bool tf_timeline_last(tf_slice timeline, tf_mark *out)
 {
     if (timeline.len >= MARK_BYTES) {

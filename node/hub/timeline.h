@@ -18,6 +18,8 @@ typedef struct tf_mark {
 /* False: the timeline is empty, and *out is unchanged. */
 bool tf_timeline_first(tf_slice timeline, tf_mark *out);
 bool tf_timeline_last(tf_slice timeline, tf_mark *out);
+/* The first mark from steady_ms on. False: there is none. */
+bool tf_timeline_first_from(tf_slice timeline, int64_t steady_ms, tf_mark *out);
 /* True if a message stored at `now` needs no mark after `last`. */
 bool tf_timeline_continues(tf_mark last, tf_mark now);
 /* Writes the timeline with one more mark and returns its length. */

@@ -83,6 +83,8 @@ static const char *decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mq
         assume_min_qos(feed, activity, out);
     }
     out->feed = feed;
+    out->awaits_time = tf_hub_may_have_expired(broker->hub, tf_mqtt_feed_name(feed), (int64_t)activity->timestamp_ms,
+                                               (int64_t)activity->expires_ms);
     out->wall_ms = tf_hub_wall(broker->hub); /* fresher than the broker's clock between turns */
     return problem;
 }
@@ -152,6 +154,7 @@ bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_
                              .properties = meta.properties,
                              .qos = kept->qos,
                              .retain = true,
+                             .awaits_time = kept->is_resumed && tf_hub_awaits_time(feeds->broker->hub),
                              .sender = kept->sender,
                              .client = meta.client,
                              .time_ms = kept->prefix_len > 0 ? kept->timestamp_ms : 0,
@@ -163,7 +166,11 @@ bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_
 static tf_mqtt_retained_message to_retain(const tf_mqtt_feed *feed, const tf_activity *activity,
                                           const tf_mqtt_message *message)
 {
-    const int64_t expires_ms = tf_expiry_shift(message->expires_ms, -tf_hub_stepped(feed->feeds->broker->hub));
+    const tf_hub *hub = feed->feeds->broker->hub;
+    const int64_t shift_ms = message->awaits_time
+                                 ? tf_hub_resumed_expiry(hub, message->expires_ms) - message->expires_ms
+                                 : tf_hub_stepped(hub);
+    const int64_t expires_ms = tf_expiry_shift(message->expires_ms, -shift_ms);
     return (tf_mqtt_retained_message){.topic = message->topic,
                                       .meta = activity->meta,
                                       .body = activity->body,
@@ -173,7 +180,8 @@ static tf_mqtt_retained_message to_retain(const tf_mqtt_feed *feed, const tf_act
                                           message->prefix_len > 0 ? message->time_ms : (uint64_t)feed->tap.clock_ms,
                                       .expires_ms = (uint64_t)expires_ms,
                                       .prefix_len = message->prefix_len,
-                                      .qos = message->qos};
+                                      .qos = message->qos,
+                                      .is_resumed = message->awaits_time};
 }
 
 static bool retain(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_message *message,

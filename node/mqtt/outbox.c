@@ -400,7 +400,7 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
         tf_mqtt_backlog_await_section(debtor, message);
         return TF_MQTT_NOT_NOW;
     }
-    if (!fits(outbox, qos, is_repeat)) {
+    if (message->awaits_time || !fits(outbox, qos, is_repeat)) {
         return TF_MQTT_NOT_NOW;
     }
     uint8_t room[TRAILER_MAX];

@@ -19,10 +19,13 @@ void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report)
     }
     const bool has_reason = report->stalled > 0 || len > 0;
     tf_mp_wr_map(w, 1u + (report->stalled > 0) + has_reason + (report->store != TF_REPORTED_NOTHING) +
-                        (report->time_s != 0) + (report->warnings != 0));
+                        (report->time_s != 0) + report->is_doubted + (report->warnings != 0));
     tf_calls_write_uint(w, LIT("backlog"), report->backlog);
     if (report->time_s != 0) {
         tf_calls_write_uint(w, LIT("time"), report->time_s);
+    }
+    if (report->is_doubted) {
+        tf_calls_write_uint(w, LIT("trust"), TF_CLOCK_DOUBTED);
     }
     if (report->stalled > 0) {
         tf_calls_write_uint(w, LIT("stalled"), report->stalled);
@@ -52,6 +55,7 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
     typedef struct report_map {
         uint64_t backlog;
         uint64_t time_s;
+        uint64_t trust;
         uint64_t stalled;
         uint64_t store;
         uint64_t warnings;
@@ -59,6 +63,7 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
     } report_map;
     static const tf_field fields[] = {{NAME("backlog"), UINT, false, offsetof(report_map, backlog)},
                                       {NAME("time"), UINT, true, offsetof(report_map, time_s)},
+                                      {NAME("trust"), UINT, true, offsetof(report_map, trust)},
                                       {NAME("stalled"), UINT, true, offsetof(report_map, stalled)},
                                       {NAME("store"), UINT, true, offsetof(report_map, store)},
                                       {NAME("warnings"), UINT, true, offsetof(report_map, warnings)},
@@ -71,6 +76,7 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
     *out = (tf_bridge_report){.backlog = map.backlog,
                               .stalled = map.stalled,
                               .time_s = map.time_s,
+                              .is_doubted = map.trust == TF_CLOCK_DOUBTED,
                               .warnings = (unsigned)(map.warnings & TF_WARNINGS_KNOWN),
                               .store =
                                   map.store < TF_REPORTED_STORES ? (tf_reported_store)map.store : TF_REPORTED_DAMAGED};
@@ -88,6 +94,9 @@ tf_err tf_bridge_report_serve(tf_conn *conn, const tf_router_event *event)
     }
     if (conn->bridges.store == TF_REPORTED_NOTHING) {
         conn->bridges.store = store;
+    }
+    if (conn->bridges.time_s != 0) {
+        conn->clock.is_caller_doubted = conn->bridges.is_doubted;
     }
     conn->has_bridges = conn->has_new_report = true;
     tf_wr_init(&w, answer, sizeof(answer));

@@ -8,6 +8,7 @@
 
 #include "handshake/aead.h"
 #include "handshake/identity.h"
+#include "node/runtime/clock_watch.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/loop.h"
@@ -66,6 +67,7 @@ struct tf_node {
     struct tf_services *services;
     struct tf_locals *locals;
     struct tf_enrollment *enrollments;
+    tf_clock_watch clock_watch;
     tf_traffic_rules traffic; /* node_policy.c; the hub borrows them */
     tf_list objects;          /* node_objects.c */
     tf_time call_deadline;    /* likewise: of the call that was pulled last; 0: none */

@@ -150,7 +150,8 @@ def test_service_has_the_capability_and_only_denies_system_calls(_world: lib.Wor
     unit = (ROOT / "deploy/systemd/twofold.service").read_text()
     for key in "AmbientCapabilities", "CapabilityBoundingSet":
         assert "CAP_NET_RAW" in re.findall(f"(?m)^{key}=(.*)", unit)[0].split()
-    (calls,) = re.findall(r"(?m)^SystemCallFilter=(.*)", unit)
+    calls, exceptions = re.findall(r"(?m)^SystemCallFilter=(.*)", unit)  # the first line makes it a deny list
+    assert exceptions == "adjtimex clock_adjtime clock_adjtime64" and "CAP_SYS_TIME" not in re.sub("#.*", "", unit)
     assert calls.startswith("~") and set(calls[1:].split()) <= OLD_GROUPS, calls
 
 

@@ -17,6 +17,7 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/timex.h>
 #include <time.h>
 #include <unistd.h>
 #include <unwind.h>
@@ -38,6 +39,7 @@ static struct {
     _Atomic int64_t is_synchronized; /* as systemd-timesyncd reports it */
     _Atomic int64_t has_rtc;         /* a hardware clock agrees with the wall clock */
     _Atomic int64_t boot;            /* unless 0: the boot id */
+    _Atomic int64_t has_chrony;      /* only the kernel knows that the clock is synchronized */
 } unset, *control = &unset;
 
 /* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
@@ -164,6 +166,12 @@ static int imitated_access(const char *path, int mode)
     return faccessat(AT_FDCWD, path, mode, 0);
 }
 
+static int imitated_adjtimex(struct timex *state)
+{
+    state->status = control->has_chrony != 0 ? 0 : STA_UNSYNC;
+    return control->has_chrony != 0 ? TIME_OK : TIME_ERROR;
+}
+
 #ifdef __GLIBC__
 static FILE *file_with(int64_t number)
 {
@@ -190,6 +198,7 @@ static FILE *imitated_open(const char *path, const char *mode)
 #endif
 
 __attribute__((alias("imitated_access"), visibility("default"))) __typeof__(access) access;
+__attribute__((alias("imitated_adjtimex"), visibility("default"))) __typeof__(adjtimex) adjtimex;
 __attribute__((alias("refused_option"), visibility("default"))) __typeof__(setsockopt) setsockopt;
 __attribute__((alias("refused_thread"), visibility("default"))) __typeof__(pthread_create) pthread_create;
 __attribute__((alias("counted_sync"), visibility("default"))) __typeof__(fsync) fsync;

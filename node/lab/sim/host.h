@@ -63,6 +63,13 @@ void sim_host_set_syn_backoff(sim_host *host, bool on);
 /* Its wall clock is SIM_EPOCH_MS, plus the world's time, plus this. */
 void sim_host_set_clock_offset(sim_host *host, int64_t offset_ms);
 
+typedef struct sim_clock_sources {
+    bool lacks_ntp;          /* otherwise its clock is synchronized whenever it is right */
+    bool has_hardware_clock; /* it agrees with the wall clock, even with a wrong one */
+} sim_clock_sources;
+
+void sim_host_set_clock_sources(sim_host *host, sim_clock_sources sources);
+
 #define SIM_EPOCH_MS INT64_C(1700000000000)
 
 /* -- interfaces ---------------------------------------------------------------------------------------------------- */

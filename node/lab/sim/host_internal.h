@@ -94,6 +94,7 @@ struct sim_host {
     sim_host_state state;
     tf_test_random random;
     int64_t clock_offset_ms;
+    sim_clock_sources clock_sources;
     tf_time booted_at;
     sim_array interfaces;
     unsigned interfaces_made;

@@ -18,7 +18,7 @@ typedef struct tf_mqtt_retained_message {
     uint64_t expires_ms; /* by the unstepped clock, unless is_resumed; 0: never */
     size_t prefix_len;   /* the bytes of `topic` that a {sender} section put in front; each prefix has a limit */
     uint8_t qos;
-    bool is_resumed; /* loaded at the start: the expiry is by the clock of the previous run */
+    bool is_resumed; /* from before the start: the expiry is by the clock of the previous run */
 } tf_mqtt_retained_message;
 
 /* By the present wall clock; 0: never. */

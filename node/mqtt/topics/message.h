@@ -21,6 +21,7 @@ typedef struct tf_mqtt_message {
     bool is_former;   /* the topic is what earlier sections would show, so it may wait but is never sent */
     bool lacks_topic; /* it is former, and has lost its {sender} section without getting another */
     bool was_offline; /* its reader was offline when it was stored */
+    bool awaits_time; /* it may have expired while the machine was off */
     bool is_copy;     /* it was delivered early */
     uint64_t number;  /* of a copy, in its feed's log; 0: none */
     struct tf_mqtt_early_log *early; /* not NULL: it is not stored yet, and `seq` is its feed's position */
