@@ -1,4 +1,6 @@
 /* After a shift has settled: reads the channels of the depot and the vehicles, and accounts for every acked message. */
+#include <stdlib.h>
+
 #include "tests/sim/fleet/fleet.h"
 
 #define DEPOT_AGE (30 * DAY)     /* max_age in depot.conf */
@@ -43,13 +45,30 @@ static bool has_had_key(const vehicle *v, const char *id)
     return has_had;
 }
 
-/* The run that began at the time of the last shutdown has stored and sent the message, to a depot with the right time. */
-static bool must_be_corrected(const fleet *f, const message *m)
+/* True if the rules on whose clock counts leave no excuse for a wrong source_time. */
+static bool must_have_right_time(const fleet *f, const message *m)
 {
-    const machine *from = &f->vehicles[m->vehicle].machine;
-    const bool is_of_that_run = from->started_at == from->resumed_at && m->sent_at >= from->started_at;
-    const circumstances excuses = BIT(DEPOT_CLOCK_WAS_AHEAD) | BIT(DEPOT_CLOCK_WAS_BEHIND) | BIT(CLOCK_WAS_AHEAD);
-    return from->resumed_at != 0 && is_of_that_run && (fleet_circumstances(f, m->name) & excuses) == 0;
+    const plan_clocks *clocks = &f->plan->clocks;
+    const circumstances given = fleet_circumstances(f, m->name);
+    const bool is_confirmed = !clocks->vehicles.lacks_ntp || clocks->vehicles.has_hardware_clock;
+    if (m->clock_error_ms == 0) {
+        return is_confirmed || !HAS(given, DEPOT_CLOCK_WAS_AHEAD);
+    }
+    if (!m->is_of_informed_boot || (given & DEPOT_CLOCK_WAS_WRONG) != 0) {
+        return false;
+    }
+    const bool only_resumes = (given & (BIT(CLOCK_WAS_AHEAD) | BIT(CLOCK_WAS_BEHIND))) == 0;
+    return fleet_has_reliable_depot(f) || (only_resumes && !clocks->vehicles.has_hardware_clock);
+}
+
+/* The depot's time comes over a slow link, and an error below a minute is not corrected. */
+static int64_t time_slack_ms(const message *m)
+{
+    const int64_t error_ms = llabs(m->clock_error_ms);
+    if (error_ms == 0) {
+        return 1000;
+    }
+    return 5000 + (error_ms < 65000 ? error_ms : 0);
 }
 
 static void check_at_depot(reading *r, message *m, const tf_event *event)
@@ -64,8 +83,8 @@ static void check_at_depot(reading *r, message *m, const tf_event *event)
         report(f, UNAUTHORIZED, BIT(AT_DEPOT), m);
     }
     const int64_t time_ms = (int64_t)tf_event_number(event, "source_time") - SIM_EPOCH_MS;
-    const bool has_right_time = !m->had_wrong_clock || must_be_corrected(f, m);
-    const int64_t slack_ms = m->had_wrong_clock ? 5000 : 1000; /* the depot's time comes over a slow link */
+    const bool has_right_time = must_have_right_time(f, m);
+    const int64_t slack_ms = time_slack_ms(m);
     if (m->stored_in == 0 && m->acked_at != 0 && has_right_time && !IS_RETAINED(m->stream) &&
         (time_ms < (int64_t)(m->sent_at / TF_MS) - slack_ms || time_ms > (int64_t)(m->acked_at / TF_MS) + slack_ms)) {
         report(f, WRONG_TIME, BIT(AT_DEPOT), m);
@@ -303,7 +322,7 @@ static void account_for_command(const vehicle *v, const message *m)
 static void account_for(fleet *f, message *m, newer after)
 {
     const stream *s = &streams[m->stream];
-    m->is_written_off |= s->expires && fleet_may_misjudge_age(f, m, m->sent_at);
+    m->is_written_off |= s->expires && fleet_may_misjudge_age(f, m);
     if (m->acked_at == 0 || m->size == 0 || m->is_written_off || (s->expires && world_now() > m->sent_at + LIFETIME)) {
         return;
     }

@@ -35,19 +35,41 @@ circumstances fleet_circumstances(const fleet *f, unsigned name)
     return f->plan->setup | f->depot_history | own | (f->shift.so_far & scope(f, name));
 }
 
-static bool may_misjudge_age(const machine *relay, const message *m, tf_time set_after)
+bool fleet_has_reliable_depot(const fleet *f)
 {
-    return relay->started_at >= m->sent_at && relay->clock_set_at >= set_after;
+    return !f->plan->clocks.depot.lacks_ntp && (f->depot_history & DEPOT_CLOCK_WAS_WRONG) == 0;
 }
 
-bool fleet_may_misjudge_age(const fleet *f, const message *m, tf_time set_after)
+/* A relay cannot tell a step from time switched off. */
+static bool was_set_and_started(const machine *relay, const message *m)
+{
+    return relay->started_at >= m->sent_at && relay->clock_set_at >= m->sent_at;
+}
+
+/* Without a reliable depot, a push drops nothing for a clock that may be wrong, and a hardware clock counts. */
+static bool vehicle_may_misjudge_age(const vehicle *v, const message *m)
+{
+    const fleet *f = v->fleet;
+    const machine *relay = &v->machine;
+    if (was_set_and_started(relay, m)) {
+        return true;
+    }
+    if (relay->started_at < m->sent_at || fleet_has_reliable_depot(f)) {
+        return false;
+    }
+    const bool trusts_resumed_clock =
+        streams[m->stream].direction == UP || relay->config.clock_sources.has_hardware_clock;
+    return (f->depot_history & DEPOT_CLOCK_WAS_WRONG) != 0 || (relay->config.lacks_battery && trusts_resumed_clock);
+}
+
+bool fleet_may_misjudge_age(const fleet *f, const message *m)
 {
     bool may = false;
     for (unsigned i = 0; i < f->depot_count; i++) {
-        may |= may_misjudge_age(&f->depots[i].machine, m, set_after);
+        may |= was_set_and_started(&f->depots[i].machine, m);
     }
     for (EACH_VEHICLE(v, f)) {
-        may |= v->name == m->name && may_misjudge_age(&v->machine, m, set_after);
+        may |= v->name == m->name && vehicle_may_misjudge_age(v, m);
     }
     return may;
 }
@@ -211,8 +233,8 @@ vehicle *fleet_add_vehicle(fleet *f, unsigned name, role as, const char *ticket)
     FORMAT(v->group, "cars");
     FORMAT(label, "car%u.%u", name, v->index);
     const uint64_t capacity = card_capacity(f->plan->setup);
-    machine_init(&v->machine,
-                 &(machine_config){label, NULL, capacity, on_vehicle_log, switch_vehicle_devices, v, true});
+    machine_init(&v->machine, &(machine_config){label, NULL, capacity, on_vehicle_log, switch_vehicle_devices, v, true,
+                                                f->plan->clocks.vehicles_lack_battery, f->plan->clocks.vehicles});
     uplinks_add(v);
     shell_init(&v->shell, &v->machine);
     sim_host *host = world_add_event_host(&v->programs);
@@ -244,7 +266,8 @@ static void add_depot(fleet *f, sim_interface *broker)
                                                    {"backend.b", "dispatcher.b", "guest.b", "logger.b"}};
     const unsigned index = f->depot_count++;
     depot *d = &f->depots[index];
-    machine_config config = {labels[index], NULL, LARGE_DISK, on_depot_log, switch_depot_devices, d, false};
+    machine_config config = {
+        labels[index], NULL, LARGE_DISK, on_depot_log, switch_depot_devices, d, .clock_sources = f->plan->clocks.depot};
     if (HAS(f->plan->setup, TWO_RELAYS)) {
         config.database = disk_new(DISK_SLOW, config.label, f->plan->seed + index, tf_test_mem());
     }
@@ -290,6 +313,9 @@ fleet *fleet_new(const plan *p)
     }
     if (is_planned(p, RESTORE) && HAS(p->setup, TWO_RELAYS)) {
         database_begin_journal(f->depots[0].machine.config.database);
+    }
+    if (p->clocks.has_wrong_sender) {
+        sender_init(&f->sender, f);
     }
     return f;
 }

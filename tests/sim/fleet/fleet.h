@@ -16,8 +16,9 @@
 #define READ_KEPT 10u                         /* the depot's max_count with --readers */
 #define ARCHIVE_LIMIT (16384u * KIB)          /* its max_size at the end of such a life */
 #define LOCAL_SHARE (256u * KIB)              /* max_bytes with SMALL_MQTT */
-#define COMMAND_AGE (7 * DAY)                 /* in depot.conf, and the default for {peer} topics */
-#define PROMPT (3 * TF_SECOND)                /* a message's delay on fast links, including a failover between routes */
+#define DAY_MS ((int64_t)(DAY / TF_MS))
+#define COMMAND_AGE (7 * DAY)  /* in depot.conf, and the default for {peer} topics */
+#define PROMPT (3 * TF_SECOND) /* a message's delay on fast links, including a failover between routes */
 
 typedef struct archive archive;
 typedef struct billing billing;
@@ -52,6 +53,13 @@ typedef struct depot {
     device logger;     /* like the backend, but away from the start of a shift until the fleet settles */
 } depot;
 
+typedef struct sender {
+    fleet *fleet;
+    process process;
+    tf_node *node; /* NULL: it has nothing to send */
+    tf_peer *peer;
+} sender;
+
 typedef enum role {
     CANDIDATE, /* it competes for the image's ticket */
     MEMBER,
@@ -79,9 +87,10 @@ struct vehicle {
     device sensors;
     device recorder; /* with SHARED_CARDS: of video and photos, whose refusal must not hold up the sensors */
     device agent;
-    device logger;      /* away like the depot's; subscribes to everything, or with SHARED_CARDS to MARK alone */
-    tf_time cut_off_at; /* from then on its key has no rights; TF_NEVER */
-    bool was_full;      /* this and the next four: from its log, in this shift */
+    device logger;       /* away like the depot's; subscribes to everything, or with SHARED_CARDS to MARK alone */
+    tf_time informed_at; /* when the depot last got one of the messages of its present boot */
+    tf_time cut_off_at;  /* from then on its key has no rights; TF_NEVER */
+    bool was_full;       /* this and the next four: from its log, in this shift */
     bool has_logged_loss;
     bool has_deleted_sent;
     bool has_trimmed_commands;
@@ -105,6 +114,7 @@ struct fleet {
     unsigned depot_count;
     process cloud;
     device broker;
+    sender sender;
     billing *billing;  /* NULL in a life without a restore or --readers */
     readers *readers;  /* NULL without --readers */
     archive *archive;  /* NULL until archive_run */
@@ -162,13 +172,18 @@ void fleet_scrap(vehicle *v);
 vehicle *fleet_next(const fleet *f, const vehicle *after);
 /* The setup, history and incidents of this shift that concern a name. NAMES_MAX stands for the depot. */
 circumstances fleet_circumstances(const fleet *f, unsigned name);
-/* True if a relay on the message's way has started since it was sent, and its clock was set since `set_after`. Such a
- * relay cannot always tell a step from time switched off. */
-bool fleet_may_misjudge_age(const fleet *f, const message *m, tf_time set_after);
+/* True if the depot's clock has been synchronized throughout. */
+bool fleet_has_reliable_depot(const fleet *f);
+/* True if a relay on the message's way has started since it was sent, and nothing reliable tells it how long it was off. */
+bool fleet_may_misjudge_age(const fleet *f, const message *m);
 /* The incident, if it is going on and concerns that name; otherwise NULL. */
 const incident *fleet_incident(const fleet *f, circumstance kind, unsigned name);
 /* Switches each device on or off, as its relay and the incidents require. */
 void fleet_switch_devices(fleet *f);
+
+/* sender.c: a program with a wrong clock */
+void sender_init(sender *s, fleet *f);
+void sender_publish(sender *s, uint32_t number, tf_slice body);
 
 /* files.c: the configuration files, as the setup and the active incidents require */
 void files_write_depot(const depot *d);

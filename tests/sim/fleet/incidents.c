@@ -3,7 +3,6 @@
 #include "tests/sim/fleet/database.h"
 #include "tests/sim/fleet/fleet.h"
 
-#define DAY_MS ((int64_t)(DAY / TF_MS))
 #define CLONE_TURN (4 * TF_SECOND)
 #define CHANGES_FILES (BIT(RELOAD) | BIT(MAY_NOT_WRITE) | BIT(CLOSED_CHANNEL) | BIT(GUEST_BARRED) | BIT(RELAY_UNLISTED))
 
@@ -161,11 +160,11 @@ static void tick_clone(fleet *f)
 static void resume_clock(fleet *f, machine *m)
 {
     const tf_time pause = 70 * TF_SECOND; /* a shorter lag is not corrected */
-    const bool was_right = m->clock_set_at == 0;
     machine_restart(m, DISK_CRASH, pause);
     f->shift.so_far |= BIT(RESTART);
-    machine_set_clock_error(m, -(int64_t)(pause / TF_MS));
-    m->resumed_at = was_right ? world_now() + pause : 0;
+    if (!m->config.lacks_battery) {
+        machine_set_clock_error(m, -(int64_t)(pause / TF_MS));
+    }
 }
 
 /* The clock steps while the relay runs, or across a reboot. */

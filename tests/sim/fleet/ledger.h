@@ -72,9 +72,11 @@ typedef struct message {
     unsigned vehicle; /* the index of the one that published it; 0 if it goes down */
     uint32_t size;    /* 0: a clearing */
     tf_time sent_at;
-    tf_time acked_at; /* 0: it was not */
-    bool had_wrong_clock;
-    bool is_written_off; /* it need not arrive any more */
+    tf_time acked_at;         /* 0: it was not */
+    int64_t clock_error_ms;   /* of its vehicle, when it was published or acked; the larger */
+    tf_time booted_at;        /* likewise */
+    bool is_of_informed_boot; /* that boot has reached the depot or NTP */
+    bool is_written_off;      /* it need not arrive any more */
     bool is_before_restore;
     bool is_in_copy; /* of its vehicle's card, for a ROLLBACK or a CLONE */
     /* The rest is the audit's. */

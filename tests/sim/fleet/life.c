@@ -81,7 +81,7 @@ static const char *find_undelivered(fleet *f, uint32_t first)
             return ledger_describe(&f->ledger, number);
         }
     }
-    return NULL;
+    return f->sender.node != NULL ? "the sender with the wrong clock has no ack" : NULL;
 }
 
 /* Waits until the relays report no backlog and a new round of messages has arrived. Returns the obstacle, or NULL. */
@@ -306,6 +306,10 @@ static void run_shift(fleet *f, const shift *s)
 uint64_t life_run(const plan *p)
 {
     world_log("== setup: %s", plan_describe(p->setup));
+    world_log("== clocks: vehicles %s a battery, %s NTP, %s rtc0; depot %s NTP; sender %s",
+              p->clocks.vehicles_lack_battery ? "without" : "with", p->clocks.vehicles.lacks_ntp ? "without" : "with",
+              p->clocks.vehicles.has_hardware_clock ? "with" : "without",
+              p->clocks.depot.lacks_ntp ? "without" : "with", p->clocks.has_wrong_sender ? "wrong" : "right");
     fleet *f = fleet_new(p);
     operator_found_fleet(f);
     run_shift(f, p->shifts);

@@ -89,6 +89,36 @@ static void on_log(void *ctx, tf_log_level level, const char *line)
     m->config.on_log(m->config.ctx, line);
 }
 
+static void set_clock(machine *m, int64_t error_ms)
+{
+    m->clock_error_ms = error_ms;
+    sim_host_set_clock_offset(m->process.host, error_ms);
+}
+
+/* NTP comes before the depot in some boots, and long after it in others. */
+static void boot(machine *m)
+{
+    if (m->config.lacks_battery) {
+        set_clock(m, m->clock_error_ms - (int64_t)((world_now() - m->off_since) / TF_MS));
+        const tf_time delays[] = {20 * TF_MS, 5 * TF_SECOND, 3 * MINUTE};
+        m->ntp_at = m->config.clock_sources.lacks_ntp ? 0 : world_now() + delays[world_draw(3)];
+    }
+    m->off_since = 0;
+    m->booted_at = world_now();
+}
+
+static void run_ntp(machine *m)
+{
+    if (m->ntp_at != 0 && world_now() >= m->ntp_at) {
+        m->ntp_at = 0;
+        if (!m->is_clock_upset) {
+            world_log("%s gets NTP", m->label);
+            set_clock(m, 0);
+            m->synchronized_at = world_now();
+        }
+    }
+}
+
 static void start(machine *m)
 {
     tf_daemon_failure failure;
@@ -101,7 +131,10 @@ static void start(machine *m)
     if (!mount(m)) {
         return;
     }
-    world_log("%s starts", m->label);
+    if (m->off_since != 0) {
+        boot(m);
+    }
+    world_log("%s starts, with a clock that is off by %.0f s", m->label, (double)m->clock_error_ms / 1000);
     m->started_at = world_now();
     sim_host_set_state(m->process.host, SIM_HOST_RUNNING);
     if (tf_daemon_open(&m->relay, &options, &failure) == TF_OK) {
@@ -119,6 +152,9 @@ static void end(machine *m, disk_end how)
     static const sim_host_state states[] = {SIM_HOST_RUNNING, SIM_HOST_KILLED, SIM_HOST_OFF};
     sim_host_enter(m->process.host);
     sim_host_set_state(m->process.host, states[how]);
+    if (how == DISK_CRASH && m->off_since == 0) {
+        m->off_since = world_now();
+    }
     if (m->relay == NULL) {
         return;
     }
@@ -168,6 +204,7 @@ static void run(void *ctx)
     } else {
         card_mount(m->card); /* a relay without its store tries to open it */
     }
+    run_ntp(m);
     tf_daemon_run(m->relay, 0);
     if (m->admin >= 0) {
         read_reply(m);
@@ -191,7 +228,10 @@ static tf_time deadline(void *ctx)
     if (m->card == NULL) {
         return disk_deadline(m->config.database);
     }
-    return card_has_news(m->card) ? world_now() : TF_NEVER;
+    if (card_has_news(m->card)) {
+        return world_now();
+    }
+    return m->ntp_at != 0 ? m->ntp_at : TF_NEVER;
 }
 
 static void enter(const machine *m)
@@ -245,12 +285,9 @@ void machine_delete_key(machine *m)
 
 void machine_set_clock_error(machine *m, int64_t error_ms)
 {
-    if (error_ms != 0) {
-        m->resumed_at = 0;
-    }
-    m->clock_error_ms = error_ms;
+    set_clock(m, error_ms);
     m->clock_set_at = world_now();
-    sim_host_set_clock_offset(m->process.host, error_ms);
+    m->is_clock_upset = error_ms != 0;
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -274,6 +311,7 @@ void machine_init(machine *m, const machine_config *config)
     set_data_flag(m);
     tf_test_heap_init(&m->heap);
     world_add(&m->process, &m->heap.mem);
+    sim_host_set_clock_sources(m->process.host, config->clock_sources);
     sim_host_enter(m->process.host);
     m->reply = evbuffer_new();
     REQUIRE(m->reply != NULL && tf_log_new_callback(&m->log, TF_LOG_INFO, on_log, m) == TF_OK);

@@ -24,6 +24,8 @@ typedef struct machine_config {
     void (*on_change)(void *ctx); /* the relay has started or ended */
     void *ctx;
     bool falls_back;
+    bool lacks_battery; /* its clock stands still while the power is off */
+    sim_clock_sources clock_sources;
 } machine_config;
 
 struct machine {
@@ -49,8 +51,12 @@ struct machine {
     unsigned holds; /* reasons why it must not start */
     tf_time start_at;
     int64_t clock_error_ms;
-    tf_time clock_set_at;
-    tf_time resumed_at; /* of a boot at the time of the last shutdown, if that was its first wrong clock */
+    tf_time clock_set_at; /* by machine_set_clock_error */
+    bool is_clock_upset;  /* likewise; NTP then leaves it alone */
+    tf_time off_since;    /* 0: it has power */
+    tf_time booted_at;
+    tf_time ntp_at;          /* when NTP corrects a resumed clock; 0: never */
+    tf_time synchronized_at; /* when it last did */
     tf_time started_at;
     int admin; /* the socket of a request; -1: none */
     struct evbuffer *reply;

@@ -137,6 +137,18 @@ static void add_undone_removal(shift *s, circumstances setup)
     }
 }
 
+static plan_clocks draw_clocks(tf_test_random *random)
+{
+    plan_clocks clocks = {0};
+    clocks.vehicles_lack_battery = tf_test_random_chance(random, 1, 2);
+    clocks.vehicles.lacks_ntp = tf_test_random_chance(random, 1, 2);
+    clocks.vehicles.has_hardware_clock = tf_test_random_chance(random, 1, 2);
+    clocks.depot.lacks_ntp = tf_test_random_chance(random, 1, 3);
+    clocks.depot.has_hardware_clock = true;
+    clocks.has_wrong_sender = tf_test_random_chance(random, 1, 2);
+    return clocks;
+}
+
 void plan_make(plan *p, uint64_t seed, bool is_month, bool has_readers)
 {
     bool is_spared[SHIFTS_MAX] = {false};
@@ -175,6 +187,7 @@ void plan_make(plan *p, uint64_t seed, bool is_month, bool has_readers)
     for (unsigned i = 1; i < p->shift_count; i++) {
         add_undone_removal(&p->shifts[i], p->setup);
     }
+    p->clocks = draw_clocks(&random);
 }
 
 void plan_keep_shift(plan *p, unsigned number)

@@ -98,6 +98,7 @@ _Static_assert(CIRCUMSTANCE_COUNT <= 64, "a set is one word");
 #define POOR_LINKS (BIT(NARROW) | BIT(CELLULAR) | BIT(SATELLITE))
 #define PARKED (BIT(PARKED_HOURS) | BIT(PARKED_WEEKS))
 #define WRONG_CLOCK (BIT(CLOCK_AHEAD) | BIT(CLOCK_BEHIND) | BIT(DEPOT_CLOCK_AHEAD) | BIT(DEPOT_CLOCK_BEHIND))
+#define DEPOT_CLOCK_WAS_WRONG (BIT(DEPOT_CLOCK_WAS_AHEAD) | BIT(DEPOT_CLOCK_WAS_BEHIND))
 /* A shift has at most one of these, or REMOVE and RESTORE. */
 #define CHANGES_STORE                                                                                                  \
     (BIT(ROLLBACK) | BIT(WIPE) | BIT(REINVITE) | BIT(REPLACE) | BIT(REMOVE) | BIT(CLONE) | BIT(RESTORE) | BIT(NEW_KEY))
@@ -122,9 +123,18 @@ typedef struct shift {
     tf_time parking;
 } shift;
 
+/* Beside the incidents that set a clock. */
+typedef struct plan_clocks {
+    bool vehicles_lack_battery; /* each boot resumes the time of the last shutdown */
+    sim_clock_sources vehicles;
+    sim_clock_sources depot;
+    bool has_wrong_sender; /* see sender.c */
+} plan_clocks;
+
 typedef struct plan {
     uint64_t seed;
     circumstances setup;
+    plan_clocks clocks;
     unsigned vehicles; /* the uses of the image's ticket */
     unsigned surplus;  /* further vehicles that compete for them */
     shift shifts[SHIFTS_MAX];

@@ -104,6 +104,29 @@ static bool may_be_late(const device *d, const message *m)
     return d->vehicle == NULL && traffic_may_come_from_copy(f, m);
 }
 
+static bool is_informed(const vehicle *v)
+{
+    return v->informed_at > v->machine.booted_at;
+}
+
+/* From then on, the vehicle knows the error of all messages of this boot. */
+static void inform(vehicle *v)
+{
+    ledger *l = &v->fleet->ledger;
+    for (message *m = &l->messages[l->last]; !is_informed(v) && m > l->messages && m->sent_at >= v->machine.booted_at;
+         m--) {
+        m->is_of_informed_boot |= m->vehicle == v->index && m->booted_at == v->machine.booted_at;
+    }
+    v->informed_at = world_now();
+}
+
+static void note_contact(vehicle *v, const message *m)
+{
+    if (v->machine.relay != NULL && m->booted_at == v->machine.booted_at && m->acked_at != 0) {
+        inform(v);
+    }
+}
+
 static bool take_message(device *d, const tf_mqtt_packet *publish)
 {
     fleet *f = d->fleet;
@@ -125,10 +148,11 @@ static bool take_message(device *d, const tf_mqtt_packet *publish)
         }
         return true;
     }
-    /* A vehicle also measures its time off by the clock that the depot had when their session began. */
-    const tf_time set_after = HAS(given, DEPOT_CLOCK_WAS_AHEAD) ? 0 : m->sent_at;
+    if (d->vehicle == NULL && streams[m->stream].direction == UP) {
+        note_contact(&f->vehicles[m->vehicle], m);
+    }
     if (streams[m->stream].expires && m->acked_at != 0 && world_now() > m->acked_at + LIFETIME + MINUTE &&
-        !fleet_may_misjudge_age(d->fleet, m, set_after)) {
+        !fleet_may_misjudge_age(d->fleet, m)) {
         found(EXPIRED_DELIVERED, given, "%s gets %s", name, text);
     }
     if (number < d->newest[m->vehicle][m->stream] && !may_be_late(d, m)) {
@@ -155,7 +179,14 @@ static void on_ack(void *ctx, uint32_t number)
     const device *d = ctx;
     message *m = &d->fleet->ledger.messages[number];
     m->acked_at = world_now();
-    m->had_wrong_clock |= d->vehicle != NULL && d->vehicle->machine.clock_error_ms != 0;
+    if (d->vehicle == NULL) {
+        return;
+    }
+    const machine *relay = &d->vehicle->machine;
+    if (llabs(relay->clock_error_ms) > llabs(m->clock_error_ms)) {
+        m->clock_error_ms = relay->clock_error_ms;
+    }
+    m->is_of_informed_boot &= m->booted_at == relay->booted_at; /* otherwise it is unknown which boot has stored it */
 }
 
 static void on_session_lost(void *ctx)
@@ -199,6 +230,13 @@ static mqtt *publisher_of(vehicle *v, stream_id id)
     return id == ORDER ? &f->broker.mqtt : &f->depots[id % f->depot_count].dispatcher.mqtt;
 }
 
+/* Unlike the MQTT listener, a channel also takes commands for a name that is not enrolled. */
+static bool is_of_wrong_sender(const fleet *f, stream_id id)
+{
+    return id == RECALL && f->plan->clocks.has_wrong_sender &&
+           (f->shift.plan->incidents & (CHANGES_STORE | BIT(ENROLLMENT))) == 0;
+}
+
 static bool publish(vehicle *v, stream_id id, uint32_t size)
 {
     char topic[64];
@@ -220,13 +258,19 @@ static bool publish(vehicle *v, stream_id id, uint32_t size)
                        .vehicle = s->direction != DOWN ? v->index : 0,
                        .size = size,
                        .sent_at = world_now(),
-                       .had_wrong_clock = v->machine.clock_error_ms != 0};
+                       .clock_error_ms = v->machine.clock_error_ms,
+                       .booted_at = v->machine.booted_at,
+                       .is_of_informed_boot = is_informed(v)};
     const tf_mqtt_packet packet = {.qos = s->qos,
                                    .retain = IS_RETAINED(id),
                                    .topic = tf_slice_str(s->direction == DOWN ? topic : s->topic),
                                    .properties = tf_slice_of(expiry, tf_wr_len(&properties)),
                                    .payload = ledger_add(l, &m)};
-    mqtt_publish(publisher_of(v, id), packet, l->last);
+    if (is_of_wrong_sender(v->fleet, id)) {
+        sender_publish(&v->fleet->sender, l->last, packet.payload);
+    } else {
+        mqtt_publish(publisher_of(v, id), packet, l->last);
+    }
     return true;
 }
 
@@ -279,6 +323,11 @@ static void publish_if_due(vehicle *v, stream_id id)
 void traffic_tick(fleet *f)
 {
     for (EACH_VEHICLE(v, f)) {
+        const machine *relay = &v->machine;
+        if (relay->relay != NULL && relay->synchronized_at > relay->started_at &&
+            world_now() > relay->synchronized_at + TF_SECOND) {
+            inform(v);
+        }
         for (stream_id id = 0; id < STREAM_COUNT; id++) {
             publish_if_due(v, id);
         }
