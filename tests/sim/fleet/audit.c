@@ -152,6 +152,9 @@ static void on_stored(void *ctx, const tf_event *event)
 static void read_store(fleet *f, shell *s, const vehicle *v)
 {
     reading r = {.fleet = f, .vehicle = v};
+    if (v != NULL && v->role != MEMBER) { /* no depot tells it the time, so the subscription might wait */
+        machine_install_ntp(s->machine);
+    }
     const shell_command sub = {"alice", .pattern = v != NULL ? "*" : "cars/*", .on_message = on_stored, .ctx = &r};
     f->readings++;
     REQUIRE(shell_run(s, &sub));

@@ -283,6 +283,13 @@ void machine_delete_key(machine *m)
     REQUIRE(unlink(path) == 0);
 }
 
+void machine_install_ntp(machine *m)
+{
+    m->config.clock_sources.lacks_ntp = false;
+    sim_host_set_clock_sources(m->process.host, m->config.clock_sources);
+    set_clock(m, 0);
+}
+
 void machine_set_clock_error(machine *m, int64_t error_ms)
 {
     set_clock(m, error_ms);

@@ -75,6 +75,8 @@ void machine_release(machine *m, tf_time delay);
 void machine_restart(machine *m, disk_end how, tf_time delay);
 void machine_reload(machine *m);
 void machine_set_clock_error(machine *m, int64_t error_ms);
+/* Sets the clock right, and keeps it synchronized. */
+void machine_install_ntp(machine *m);
 void machine_set_weather(machine *m, const disk_weather *weather);
 void machine_enlarge_disk(machine *m);
 /* As `df` shows them for its card. */

@@ -33,7 +33,7 @@ static void add_member(group *g, unsigned name, const json_t *invitation)
     member *m = &g->members[g->member_count];
     *m = (member){.group = g, .index = g->member_count++, .name = name, .added_at = world_now()};
     FORMAT(text, "m%u.%u", name, m->index);
-    machine_init(&m->machine, &(machine_config){text, NULL, LARGE_DISK, audit_log, ignore_change, m, false});
+    machine_init(&m->machine, &(machine_config){text, NULL, LARGE_DISK, audit_log, ignore_change, .ctx = m});
     FORMAT(text, "[node]\nname = m%u", name);
     copy_with_change(TF_EXAMPLES "/member.conf", m->machine.file, "[node]", text);
     copy_with_change(m->machine.file, m->machine.file, "TICKET", ticket);
@@ -114,7 +114,7 @@ void group_set_asleep(const member *m, bool is_asleep)
 
 void group_init(group *g)
 {
-    machine_init(&g->relay, &(machine_config){"east", NULL, LARGE_DISK, audit_log, ignore_change, NULL, false});
+    machine_init(&g->relay, &(machine_config){"east", NULL, LARGE_DISK, audit_log, ignore_change, .ctx = NULL});
     copy_with_change(TF_EXAMPLES "/group-relay.conf", g->relay.file, "east.example", "192.0.2.1");
     g->internet = sim_interface_new(g->relay.process.host, "eth0");
     sim_interface_set_address(g->internet, RELAY_ADDRESS);
