@@ -90,8 +90,10 @@ static void run_clock_history(tf_slice in)
     }
     tf_rd_init(&r, tf_slice_of(padded, sizeof(padded)));
     tf_clock_history_read(&history, &r, 1);
-    tf_clock_history_add(&history, 100000, 5000, true);
-    tf_clock_history_set_peer(&history, 90000, 1, 1);
+    tf_clock_history_add(&history, 100000, 5000, TF_PERIOD_BOOT);
+    tf_clock_history_set_peer(&history, 1, (tf_stated_clock){.ahead_ms = 90000, .since_ms = 1});
+    (void)tf_clock_history_awaits_time(&history);
+    (void)tf_clock_history_strict_time_off(&history, tf_clock_history_find(&history, 1, 1), 0);
     const tf_clock_moment then = tf_clock_history_find(&history, 50000, 100000);
     TF_ASSERT(then.period < history.count && tf_clock_history_time_off(&history, then, 0) < INT64_MAX);
     TF_ASSERT(tf_clock_history_lowest(&history, 0) <= 105000);
