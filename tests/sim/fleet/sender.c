@@ -28,7 +28,7 @@ void sender_init(sender *s, fleet *f)
 {
     *s = (sender){.fleet = f, .process = {.run = run, .ctx = s}};
     world_add(&s->process, NULL);
-    machine_attach(&f->depots[0].machine, s->process.host);
+    machine_attach(&f->depots[RECALL % f->depot_count].machine, s->process.host);
 }
 
 void sender_publish(sender *s, uint32_t number, tf_slice body)
@@ -41,7 +41,7 @@ void sender_publish(sender *s, uint32_t number, tf_slice body)
     char ttl[32];
     const message *m = &s->fleet->ledger.messages[number];
     FORMAT(key, "%s/alice.key", world_directory());
-    FORMAT(uri, "twofold://%s@127.0.0.1", s->fleet->depots[0].machine.id);
+    FORMAT(uri, "twofold://%s@127.0.0.1", s->fleet->depots[RECALL % s->fleet->depot_count].machine.id);
     FORMAT(channel, "cmd/car%u", m->name);
     FORMAT(meta, "{\"topic\":\"%s\"}", streams[m->stream].topic);
     FORMAT(ttl, "%us", (unsigned)(LIFETIME / TF_SECOND));
