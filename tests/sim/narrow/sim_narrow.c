@@ -10,6 +10,7 @@
 
 #define WORDS_MAX 32u
 #define UDP_HEADERS 28u
+#define SHARE_RUNS 16u
 
 static const char usage[] =
     "usage: sim_narrow [OPTION]... [WORD]...\n"
@@ -149,6 +150,21 @@ static void choose_traces(const request *q, narrow_uplink *u, tf_trace traces[NE
     u->traces = traces;
 }
 
+/* One run's share beside a download depends on how their losses happen to fall, so the mean over round trips within 15%
+ * of the case's counts. */
+static void average_shares(const request *q, narrow_case c, narrow_result *r)
+{
+    const tf_time rtt = c.uplinks[0].rtt;
+    for (unsigned i = 1; i < SHARE_RUNS; i++) {
+        c.uplinks[0].rtt = rtt * (100 - SHARE_RUNS + 2 * i + 1) / 100;
+        const narrow_result other = narrow_run(&c, &q->options);
+        r->delivered += other.delivered;
+        r->neighbor += other.neighbor;
+    }
+    r->delivered /= SHARE_RUNS;
+    r->neighbor /= SHARE_RUNS;
+}
+
 static bool run(const request *q, narrow_case c)
 {
     if (q->list) {
@@ -168,6 +184,9 @@ static bool run(const request *q, narrow_case c)
     if (q->word_count == 0 && c.uplinks[0].kbits < 1000 && narrow_run(&c, &q->options).trace != r.trace) {
         (void)printf("%s: not reproducible\n", c.name);
         return false;
+    }
+    if (c.targets.neighbor != 0 && q->options.timeline == 0) {
+        average_shares(q, c, &r);
     }
     return judge(q, &c, &r);
 }
