@@ -1,5 +1,6 @@
 """Bridges to brokers that fail, refuse, or set limits; TLS, reloads, a full store and PostgreSQL."""
 import os
+import signal
 import socket
 import ssl
 import subprocess
@@ -380,6 +381,22 @@ def test_reloads_touch_only_changed_bridges_and_unsubscribe(world):
     untouched.receive("a", "still here")
     assert len(relay.admin.status()["bridges"]) == 1
     relay.stop()
+
+
+def test_backlog_of_qos_2_leaves_a_disk_that_another_program_has_filled(world):
+    with machine.small_disk(world, "16m"):
+        broker, bodies = clients.Mosquitto(world), numbers(500, 1000)
+        relay = bridged.Relay(world, section(broker, "push = a"), data="disk/relay")
+        relay.bridge(state="running")
+        broker.stop()
+        relay.put("a", *bodies, qos=2)
+        machine.fill_disk(world)
+        relay.relay.signal(signal.SIGSTOP)
+        broker.start()
+        cloud = broker.raw("cloud").subscribe("a", qos=2)
+        relay.relay.signal(signal.SIGCONT)
+        for body in bodies:
+            cloud.receive("a", body, qos=2)
 
 
 def test_full_store_holds_back_the_broker(world):
