@@ -39,8 +39,8 @@ typedef struct pub {
     const char *id;
     const char *meta;
     tf_time expires; /* after it was read; 0: never */
-    double rate;     /* messages per second, 0: as fast as they are taken */
-    bool full;       /* the window and the queue behind it */
+    double rate;    /* messages per second, 0: as fast as they are taken */
+    bool full;      /* the window and the queue behind it */
     bool online;
     bool is_short;  /* the last message of the input fits one packet */
     bool connected; /* once; so that no input at all, too, is only well when the relay was there */
@@ -136,7 +136,8 @@ const tf_option tf_pub_flags[] = {
     {0, "metered", "yes|no", "no: wait for an uplink that the URI does not list as metered (default: yes)",
      TF_FIELD(pub, traffic, tf_pub_traffic, metered_value)},
     {0, "receipts", NULL, "print what became of each route's copy of each message", TF_FLAG(pub, receipts)},
-    {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first", TF_TEXT(pub, spool.path)},
+    {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first",
+     TF_TEXT(pub, spool.path)},
     {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)",
      TF_SIZE(pub, spool.config.bytes_max, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX)},
     {0, "spool-move", NULL, "take over a spool that belongs to another relay, key or channel",
@@ -153,10 +154,8 @@ static void warn_of_unread_input(const tf_options *o)
     int waiting = 0;
     if (o->operand_count == 3 && o->operands[0] == getenv("TWOFOLD_URI") && !isatty(STDIN_FILENO) &&
         ioctl(STDIN_FILENO, FIONREAD, &waiting) == 0 && waiting > 0) {
-        tf_complain("pub",
-                    "warning: stdin was not read: '%s' is not a remote, so it was the channel at $TWOFOLD_URI, "
-                    "and the next argument was the message",
-                    o->operands[1]);
+        tf_complain("pub", "warning: stdin was not read: '%s' is not a remote, so it was the channel at $TWOFOLD_URI, "
+                           "and the next argument was the message", o->operands[1]);
     }
 }
 
@@ -303,10 +302,9 @@ static tf_slice without_editor_marks(tf_slice line)
 
 static void bad_id(pub *p, tf_slice id)
 {
-    p->input.code =
-        tf_usage("pub", "invalid client id '%.*s'%s: expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
-                 (int)(id.len < 200 ? id.len : 200), (const char *)id.data,
-                 p->ids == PUB_IDS_LINE ? hidden_fault(id) : "", TF_CLIENT_ID_MAX);
+    p->input.code = tf_usage("pub", "invalid client id '%.*s'%s: expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
+                       (int)(id.len < 200 ? id.len : 200), (const char *)id.data,
+                       p->ids == PUB_IDS_LINE ? hidden_fault(id) : "", TF_CLIENT_ID_MAX);
 }
 
 static void too_long(pub *p)
@@ -565,8 +563,8 @@ static void stop(pub *p, const char *cause, int code)
     }
     bool kept = stats.waiting > 0;
     tf_complain("pub", "%s: %llu sends were not acked%s%s", cause,
-                (unsigned long long)(kept ? stats.waiting : pending(p)), kept ? "; they are kept in " : "",
-                kept ? p->spool.path : "");
+                (unsigned long long)(kept ? stats.waiting : pending(p)),
+                kept ? "; they are kept in " : "", kept ? p->spool.path : "");
     p->code = code;
 }
 

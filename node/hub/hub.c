@@ -66,8 +66,7 @@ static void init_rates(tf_hub *hub)
     hub->rates[TF_RATE_SENDS] = (tf_rate_limit){config->rate, larger(config->rate, hub->burst)};
     hub->rates[TF_RATE_BYTES] = (tf_rate_limit){config->rate_bytes, larger(config->rate_bytes, bytes)};
     for (size_t i = 0; i < TF_RATES; i++) {
-        uint64_t burst =
-            hub->rates[i].burst < TF_RATE_BURST_MAX / times ? hub->rates[i].burst * times : TF_RATE_BURST_MAX;
+        uint64_t burst = hub->rates[i].burst < TF_RATE_BURST_MAX / times ? hub->rates[i].burst * times : TF_RATE_BURST_MAX;
         hub->relay_rates[i] = (tf_rate_limit){hub->rates[i].per_second * times, burst};
     }
 }

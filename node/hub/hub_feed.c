@@ -24,23 +24,23 @@
 
 struct tf_subscription {
     tf_outlet outlet; /* first */
-    uint64_t next;    /* all below are queued */
-    uint64_t ahead;   /* from `next` up to it all have expired: announced as one gap. Below `next`: not looked yet */
+    uint64_t next; /* all below are queued */
+    uint64_t ahead; /* from `next` up to it all have expired: announced as one gap. Below `next`: not looked yet */
     int64_t ahead_ms; /* the timestamp of the message before `ahead` */
     tf_durable *durable;
     tf_waiter *begins; /* its cursor is not durable yet: it is in neither list, and not answered. NULL: it has begun */
     tf_result_subscribe start; /* what the answer is to tell then */
     uint64_t asked_next;       /* the seq that it asked to start at; UINT64_MAX: none, or its cursor decided */
     bool asked_other_epoch;
-    bool renumbered;        /* first of all a gap "epoch" is due */
-    tf_slice over;          /* why it is over: `ended` is due, and nothing else; static. Empty: it is not */
+    bool renumbered; /* first of all a gap "epoch" is due */
+    tf_slice over;   /* why it is over: `ended` is due, and nothing else; static. Empty: it is not */
     bool skips_only_copies; /* from `next` up to `ahead` */
     bool echo;
     bool with_expired;
     bool is_pull; /* of a bridge whose session has a clock (C40) */
     bool may_restart;
-    uint64_t sent;           /* bytes of activities */
-    uint64_t limit;          /* that it may be sent; at the limit it is in neither list */
+    uint64_t sent;  /* bytes of activities */
+    uint64_t limit; /* that it may be sent; at the limit it is in neither list */
     tf_list_node in_port;    /* the port's `all` */
     tf_list_node in_channel; /* channel->live, while next is above the head */
     tf_list_node in_lagging; /* the port's `lagging`, else */
@@ -54,8 +54,7 @@ struct tf_port_feeds {
     size_t count;
 };
 
-void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t id[TF_ACTIVITY_ID_MAX],
-                     tf_activity *out)
+void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t id[TF_ACTIVITY_ID_MAX], tf_activity *out)
 {
     *out = (tf_activity){.epoch = channel->epoch,
                          .seq = stored->seq,
@@ -325,8 +324,7 @@ static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_r
 
 static tf_err deliver_ended(tf_subscription *subscription)
 {
-    return subscription->outlet.port->binding->ended(subscription->outlet.port, subscription,
-                                                     &(tf_ended){subscription->over});
+    return subscription->outlet.port->binding->ended(subscription->outlet.port, subscription, &(tf_ended){subscription->over});
 }
 
 /* One activity. A body that the subscriber does not take is announced as a gap, never left out silently. */
@@ -475,8 +473,7 @@ static bool is_message(const tf_pending *change)
 /* False: the run is empty. */
 static bool gather_run(run *r, const tf_subscription *subscription, tf_pending *const *changes, size_t count)
 {
-    for (size_t i = 0; i < count && is_message(changes[i]) && changes[i]->channel == subscription->outlet.channel;
-         i++) {
+    for (size_t i = 0; i < count && is_message(changes[i]) && changes[i]->channel == subscription->outlet.channel; i++) {
         tf_stored stored = tf_hub_pending_message(changes[i]);
         if (!run_add(r, subscription, &stored)) {
             break;
@@ -604,8 +601,7 @@ static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_store
 {
     const tf_channel *channel = subscription->outlet.channel;
     run r;
-    size = tf_source_offered(&subscription->outlet.source).len > 0 ? 0
-                                                                   : size; /* a single message is on its way in parts */
+    size = tf_source_offered(&subscription->outlet.source).len > 0 ? 0 : size; /* a single message is on its way in parts */
     /* A run in parts is not gathered again, so none of its messages may expire meanwhile. */
     bool in_parts = stored->expires_ms == 0 && tf_source_may_batch_in_parts(&subscription->outlet.source, size);
     tf_batch_init(&r.batch, in_parts ? TF_BATCH_LARGE : size);
@@ -784,9 +780,7 @@ static tf_err subscription_turn(tf_source *source, size_t size)
 static uint64_t subscription_waiting(const tf_source *source)
 {
     const tf_subscription *subscription = TF_CONST_CONTAINER(source, tf_subscription, outlet.source);
-    return subscription->over.len > 0
-               ? 0
-               : tf_channel_estimate(subscription->outlet.channel, subscription->next, UINT64_MAX);
+    return subscription->over.len > 0 ? 0 : tf_channel_estimate(subscription->outlet.channel, subscription->next, UINT64_MAX);
 }
 
 static uint64_t subscription_allowance(const tf_source *source)

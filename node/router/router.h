@@ -48,10 +48,10 @@ TF_MUST_CHECK tf_err tf_router_recv(tf_router *router, tf_session *session, tf_t
 typedef enum tf_router_event_type {
     TF_ROUTER_DELIVER,  /* a message for an object of the application */
     TF_ROUTER_RESOLVED, /* a promise that the application holds was resolved. All its holds are given back by this */
-    TF_ROUTER_REVOKED, /* an object that the application holds was revoked by its host, or its host is gone. It stays held */
-    TF_ROUTER_DROPPED, /* `session` no longer exports the object `local`: its peer dropped it, or acked that it was revoked
+    TF_ROUTER_REVOKED,  /* an object that the application holds was revoked by its host, or its host is gone. It stays held */
+    TF_ROUTER_DROPPED,  /* `session` no longer exports the object `local`: its peer dropped it, or acked that it was revoked
                            hard. Who detaches a session knows that all of its are gone */
-    TF_ROUTER_GONE /* nobody refers to an object or promise of the application any more; it may be mentioned anew (an
+    TF_ROUTER_GONE      /* nobody refers to an object or promise of the application any more; it may be mentioned anew (an
                            object), and answers to it are for nobody (a promise) */
 } tf_router_event_type;
 
@@ -62,7 +62,7 @@ typedef struct tf_router_event {
     /* DELIVER */
     tf_slice method;
     tf_slice args;
-    tf_local result;  /* TF_LOCAL_NONE: none wanted. To be resolved with tf_router_resolve */
+    tf_local result; /* TF_LOCAL_NONE: none wanted. To be resolved with tf_router_resolve */
     tf_time deadline; /* it must not start at or after this time; 0: none */
     /* DELIVER, RESOLVED as data or rejection, REVOKED: what it mentions, in order. To be held by whoever keeps them */
     const tf_mention *refs;

@@ -9,7 +9,7 @@
 
 /* D9: a resolution that waits until the peer has processed what was pipelined to the promise. */
 typedef struct tf_fence {
-    uint64_t until;     /* peer_processed of the session must come to this */
+    uint64_t until; /* peer_processed of the session must come to this */
     tf_record *promise; /* held */
     tf_value *value;
 } tf_fence;
@@ -43,7 +43,7 @@ typedef struct tf_router_peer {
     size_t fence_capacity;
     tf_list held; /* messages of its peer that wait */
     tf_tally waiting;
-    tf_map guards;      /* target -> peer_processed that lifts the guard (D15) */
+    tf_map guards;     /* target -> peer_processed that lifts the guard (D15) */
     uint64_t guard_all; /* the same, for targets that found no room there */
     uint64_t guard_last;
     tf_deferred_queues deferred;
@@ -83,15 +83,15 @@ struct tf_router {
     tf_list peers;
     tf_list failed;
     uint32_t last_share;
-    tf_router_peer *turn;       /* whose message is in work */
+    tf_router_peer *turn; /* whose message is in work */
     tf_router_peer *ended_turn; /* whose message was acted on; what follows from it is not done */
     tf_record *settling, *settling_last;
-    tf_held *ready, *ready_last;   /* for the application */
+    tf_held *ready, *ready_last;  /* for the application */
     tf_record *noted, *noted_last; /* likewise */
-    tf_held *current;              /* what the last event showed */
-    tf_record *shown;              /* likewise; held for it */
-    tf_tally own;                  /* messages of this node that wait */
-    tf_mention *mentions;          /* of the last event */
+    tf_held *current;             /* what the last event showed */
+    tf_record *shown;             /* likewise; held for it */
+    tf_tally own; /* messages of this node that wait */
+    tf_mention *mentions; /* of the last event */
     size_t mention_capacity;
     tf_record **named; /* of the call in work */
     size_t named_capacity;

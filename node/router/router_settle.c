@@ -82,8 +82,7 @@ static void follow(tf_router *r, tf_record *record)
         tf_router_defer_answers(r, record);
     }
     record->is_settling = false; /* until now nobody was told (tf_session_note_named) */
-    if (record->state ==
-        TF_RECORD_LIVE) { /* a result whose message has gone to its decider: what waited for that goes there */
+    if (record->state == TF_RECORD_LIVE) { /* a result whose message has gone to its decider: what waited for that goes there */
         return;
     }
     if (record->kind == TF_REF_PROMISE) {

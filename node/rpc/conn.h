@@ -18,18 +18,18 @@ typedef struct tf_conn_config {
     tf_link_config link;       /* peer, peer_instance and session name the connection */
     tf_session_config session; /* refs and root: tf_hub_refs, tf_hub_root */
     bool positions;            /* the feature "positions" was agreed */
-    bool small_meta;           /* the peer lacks the feature "large-meta" */
-    bool batches;              /* the feature "batch" was agreed */
-    bool pipelines;            /* the feature "pipeline" was agreed */
+    bool small_meta; /* the peer lacks the feature "large-meta" */
+    bool batches;    /* the feature "batch" was agreed */
+    bool pipelines;  /* the feature "pipeline" was agreed */
     bool relay;                /* the peer has the `relay` right: the origin it states is believed (S1) */
     bool exclusive;            /* the peer is the only node with its key, as a relay is */
     tf_standing standing;
-    bool is_local;               /* the peer connected from this machine, and so has its clock */
+    bool is_local;             /* the peer connected from this machine, and so has its clock */
     uint32_t peer_max_in_flight; /* announced by the peer: sends that may be unacked towards it */
     uint32_t parts_limit;        /* bytes of unfinished messages that we accept; 0: "parts" was not agreed */
     uint32_t peer_parts_limit;   /* the same, as the peer announced it */
     tf_codec *codec;             /* NULL: "zstd" was not agreed */
-    void *owner;                 /* the edge's own, see tf_conn_owner */
+    void *owner;               /* the edge's own, see tf_conn_owner */
     const tf_mem *mem;
 } tf_conn_config;
 

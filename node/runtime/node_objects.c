@@ -125,8 +125,7 @@ tf_err tf_peer_start_call(tf_peer *peer, const tf_peer_message *message, tf_loca
         return TF_ERR_USAGE;
     }
     const tf_time now = tf_edge_now();
-    const tf_named_call call = {message->name, send_of(&message->call, now, message->timeout),
-                                message->outlasts_server};
+    const tf_named_call call = {message->name, send_of(&message->call, now, message->timeout), message->outlasts_server};
     return done(tf_peer_node(peer), tf_client_call(tf_peer_client(peer), now, &call, result));
 }
 

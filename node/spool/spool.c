@@ -6,10 +6,10 @@
 #include "node/store/log/commit_log.h"
 #include "proto/wire.h"
 
-#define SEGMENTS 256u                       /* that bytes_max is cut into, */
+#define SEGMENTS 256u                      /* that bytes_max is cut into, */
 #define SEGMENT_MAX ((uint64_t)1024 * 1024) /* unless they were larger: one is prepared while all else waits */
 #define SEGMENT_FIRST ((uint64_t)16 * 1024) /* holds 24 small messages; most channels never have more waiting */
-#define CHANNEL 1u                          /* the channel number in records: there is one */
+#define CHANNEL 1u                         /* the channel number in records: there is one */
 
 typedef struct entry {
     tf_list_node in_spool;
@@ -39,7 +39,7 @@ struct tf_spool {
     tf_list_node *next; /* the first that was not taken */
     uint64_t durable;
     uint64_t segment_size;
-    uint64_t done_bytes;   /* since the last release */
+    uint64_t done_bytes; /* since the last release */
     uint64_t shrunk_bytes; /* of the log, after tf_spool_shrink */
     uint64_t damaged;
     uint64_t missing; /* see tf_spool_stats */

@@ -25,7 +25,7 @@ typedef struct tf_spool tf_spool;
 #define TF_SPOOL_BYTES_MAX ((uint64_t)4 << 30)
 
 typedef struct tf_spool_config {
-    tf_files files; /* outlives the spool */
+    tf_files files;      /* outlives the spool */
     const tf_mem *mem;
     const tf_rand *rand; /* used by open only */
     uint64_t bytes_max;  /* of the log's files; 0: TF_SPOOL_BYTES; from TF_SPOOL_BYTES_MIN to TF_SPOOL_BYTES_MAX */
@@ -111,10 +111,10 @@ void tf_spool_done(tf_spool *spool, uint64_t number);
 TF_MUST_CHECK tf_err tf_spool_note(tf_spool *spool, bool durably);
 
 typedef struct tf_spool_stats {
-    size_t waiting;     /* durable and not done */
-    size_t unsynced;    /* put and not synced */
-    uint64_t damaged;   /* messages of an earlier process that cannot be read any more */
-    uint64_t bytes;     /* on disk */
+    size_t waiting;    /* durable and not done */
+    size_t unsynced;   /* put and not synced */
+    uint64_t damaged;  /* messages of an earlier process that cannot be read any more */
+    uint64_t bytes;    /* on disk */
     bool lost_owner;    /* the state file of a used spool did not say whose it is */
     bool lost_progress; /* nor which messages were answered */
     uint64_t missing;   /* with lost_progress: messages before the oldest segment, which count as answered */

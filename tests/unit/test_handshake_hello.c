@@ -14,10 +14,7 @@ static tf_hello full_hello(void)
     hello.version_count = 3;
     hello.versions[1] = 7;
     hello.versions[2] = TF_VERSION_MAX;
-    memcpy(hello.offer.software,
-           "tw\xc3\xb6"
-           "fold",
-           9);
+    memcpy(hello.offer.software, "tw\xc3\xb6" "fold", 9);
     hello.offer.features = TF_FEATURE_REVOKE;
     hello.offer.data = (tf_data_routes){TF_ROUTES_DATAGRAM, TF_ROUTES_STREAM};
     hello.offer.datagram = (tf_datagram_offer){UINT64_MAX, 1u << TF_CIPHER_CHACHA20_POLY1305, 65535, "h.example"};
@@ -176,8 +173,7 @@ START_TEST(hello_welcome_out_of_bounds_is_not_written)
         welcome.version = i == 1 ? 0 : welcome.version;
         welcome.offer.datagram.ciphers = i == 2 ? 0 : welcome.offer.datagram.ciphers; /* no cipher that is known */
         welcome.offer.keepalive_ms = i == 3 ? 0 : welcome.offer.keepalive_ms;
-        ck_assert_msg(tf_welcome_encode(&welcome, buf, sizeof(buf), &len) == (i == 0 ? TF_OK : TF_ERR_USAGE), "row %zu",
-                      i);
+        ck_assert_msg(tf_welcome_encode(&welcome, buf, sizeof(buf), &len) == (i == 0 ? TF_OK : TF_ERR_USAGE), "row %zu", i);
     }
 }
 END_TEST
@@ -335,8 +331,7 @@ END_TEST
 START_TEST(hello_limit_beyond_32_bits_is_the_largest)
 {
     tf_hello hello;
-    ck_assert_int_eq(decode_text("{" LEAST ", \"limits\": {\"window_bytes\": 4294967296, \"max_refs\": 99}}", &hello),
-                     TF_OK);
+    ck_assert_int_eq(decode_text("{" LEAST ", \"limits\": {\"window_bytes\": 4294967296, \"max_refs\": 99}}", &hello), TF_OK);
     ck_assert_uint_eq(hello.offer.limits.window_bytes, UINT32_MAX);
     ck_assert_uint_eq(hello.offer.limits.max_refs, 99);
     ck_assert_uint_eq(hello.offer.limits.max_results, TF_RESULTS_MAX);
@@ -406,7 +401,7 @@ START_TEST(hello_map_that_is_malformed_is_refused)
 END_TEST
 
 #define WELCOME_OF(version, generation, session)                                                                       \
-    "{\"routes\": [\"stream\"], \"instance\": 5, \"version\": " version ", \"generation\": " generation                \
+    "{\"routes\": [\"stream\"], \"instance\": 5, \"version\": " version ", \"generation\": " generation                   \
     ", \"session\": " session "}"
 
 START_TEST(hello_welcome_that_is_malformed_is_refused)

@@ -12,20 +12,20 @@ typedef struct slow_store {
     tf_memory_store *memory;
     tf_store inner;
     tf_test_random *random;
-    tf_time now;        /* set by the host before it runs the hub */
-    tf_time least;      /* a commit takes so long, */
-    tf_time spread;     /* and up to so much more */
-    unsigned refusals;  /* in 1/1000: of a group; after some ops, all the rest is refused */
-    unsigned later;     /* in 1/1000: of a read */
+    tf_time now;       /* set by the host before it runs the hub */
+    tf_time least;     /* a commit takes so long, */
+    tf_time spread;    /* and up to so much more */
+    unsigned refusals; /* in 1/1000: of a group; after some ops, all the rest is refused */
+    unsigned later;    /* in 1/1000: of a read */
     tf_refusal refuses; /* STORE_FULL: of what takes room, UNAVAILABLE: of all, from the next commit on; NONE */
     tf_store_group *group;
     tf_time due; /* of the group, or of the reads that wait; TF_NEVER */
     bool reads_wait;
     tf_time reads_due;
     /* of a shared store */
-    struct slow_store *next;                               /* in the ring of its users; NULL: it is not shared */
-    uint64_t changed_at;                                   /* the channel that changed_next reported last */
-    uint64_t newest;                                       /* the highest channel that it has ever reported */
+    struct slow_store *next; /* in the ring of its users; NULL: it is not shared */
+    uint64_t changed_at;     /* the channel that changed_next reported last */
+    uint64_t newest;         /* the highest channel that it has ever reported */
     char tables[SLOW_TABLES_MAX][TF_CHANNEL_NAME_MAX + 1]; /* their names, because channel_next leaves them out */
     size_t table_count;
     size_t tables_reported; /* by changed_next, in this round */
