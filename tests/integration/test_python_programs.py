@@ -270,4 +270,23 @@ subscription.next().confirm()
     assert world.sub(relay.uri, "c", "--durable", "d", "-n", "1", key="app").succeeds() == b"parent\n"
 
 
+def test_queued_messages_outlast_an_exit_without_close_also_of_a_worker_process(world):
+    relay = mesh.relay(world, "relay")
+    script(world, relay, """
+import multiprocessing
+def work(connection):
+    connection = connection or twofold.connect(URI, identity=KEY)
+    for number in range(2000):
+        connection.publish("c", str(number), wait=False)
+relay = twofold.connect(URI, identity=KEY)
+for connection in None, relay:
+    worker = multiprocessing.get_context("fork").Process(target=work, args=(connection,))
+    worker.start()
+    worker.join()
+work(relay)
+""").ends(lib.OK)
+    assert world.twofold("cat", "-i", world.key("app"), relay.uri, "c").succeeds().split() == \
+        [b"%d" % number for number in range(2000)] * 3
+
+
 lib.main(globals())

@@ -40,6 +40,7 @@ static struct {
     _Atomic int64_t has_rtc;         /* a hardware clock agrees with the wall clock */
     _Atomic int64_t boot;            /* unless 0: the boot id */
     _Atomic int64_t has_chrony;      /* only the kernel knows that the clock is synchronized */
+    _Atomic int64_t uptime_s;        /* with `boot`, unless 0: in /proc/uptime */
 } unset, *control = &unset;
 
 /* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
@@ -182,6 +183,22 @@ static FILE *file_with(int64_t number)
     return file;
 }
 
+/* By default it is over a year, so that no test's time off resembles it by chance. */
+static FILE *uptime_file(void)
+{
+    struct timespec now = {.tv_sec = (time_t)control->uptime_s};
+    if (control->uptime_s == 0) {
+        (void)syscall(SYS_clock_gettime, CLOCK_BOOTTIME, &now);
+        now.tv_sec += 400 * 24 * 3600;
+    }
+    FILE *file = fmemopen(NULL, 32, "w+");
+    if (file == NULL || fprintf(file, "%lld.%02ld\n", (long long)now.tv_sec, now.tv_nsec / 10000000) < 0 ||
+        fseek(file, 0, SEEK_SET) != 0) {
+        abort();
+    }
+    return file;
+}
+
 static FILE *imitated_open(const char *path, const char *mode)
 {
     if (strcmp(path, "/sys/class/rtc/rtc0/since_epoch") == 0) {
@@ -191,6 +208,9 @@ static FILE *imitated_open(const char *path, const char *mode)
     }
     if (control->boot != 0 && strcmp(path, "/proc/sys/kernel/random/boot_id") == 0) {
         return file_with(control->boot);
+    }
+    if (control->boot != 0 && strcmp(path, "/proc/uptime") == 0) {
+        return uptime_file();
     }
     __typeof__(fopen) *real = __extension__(__typeof__(real)) dlsym(RTLD_NEXT, "fopen64");
     return real(path, mode);

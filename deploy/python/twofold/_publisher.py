@@ -6,7 +6,7 @@ from ctypes import Array, c_char_p, c_size_t
 from itertools import islice
 
 from . import _library as tf
-from ._engine import HURRIED_CLOSE, NOTICE_AFTER, Engine, Request, Wait, Waits, warn
+from ._engine import HURRIED_CLOSE, NOTICE_AFTER, Engine, Request, Wait, Waits, close_at_end_of_worker, warn
 from ._values import Ack, AckWithReceipt, Copy, Error, Refused, Timeout
 
 SPOOLED = Ack(0, False)
@@ -78,7 +78,10 @@ class Publisher:
 
         The first message of a channel waits, and so do a large one and one in every few hundred. That bounds the
         queue, and reports an invalid name or size at once."""
-        request.only_queues = self._engine.queues_publishes = True
+        if not self._engine.queues_publishes:
+            self._engine.queues_publishes = True
+            close_at_end_of_worker()
+        request.only_queues = True
         request.timeout_text = "the queue is full"
         credit = self._credits.pop(request.name, 0) - len(request.body) - ITEM_BYTES
         if credit < 0 or self._engine.error:
