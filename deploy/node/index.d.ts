@@ -15,7 +15,7 @@ export type Size = number | string;
 
 /** `Symbol.asyncDispose`, if it is declared. */
 export type DisposeKey = SymbolConstructor extends { asyncDispose: infer Key } ? Key & symbol : never;
-/** `await using` closes it, where Node.js and TypeScript have that. */
+/** `await using` closes it. */
 export type Closable = { [Key in DisposeKey]: () => Promise<void> };
 
 /** Without these, an operation waits through any outage. */

@@ -1,4 +1,4 @@
-"""Builds the packages for Go, Rust and Node with Debian's toolchains, and drives programs/driver.* line by line.
+"""Builds the packages for Go, Rust and Node, and drives programs/driver.* line by line.
 
 A command is `TAG VERB ARGUMENT... NAME=VALUE...`, and its reply `TAG WORD...` or `TAG error CODE SENT TEXT`. Only
 `publish` and `call` let the next command start before their reply. A body is `x` and hex digits, or a number of zeros.
@@ -29,13 +29,23 @@ LIBRARY = FOLDER / "build"  # a path without the checkout's spaces
 
 
 @functools.cache
+def search_path():
+    """Debian's Go and Rust come first. The C compiler and Node.js are the default ones, since Debian's are too old."""
+    folder = FOLDER / "bin"
+    folder.mkdir()
+    for name in "go", "rustc", "cargo":
+        (folder / name).symlink_to(Path("/usr/bin", name))
+    return f"{folder}:{os.environ['PATH']}"
+
+
+@functools.cache
 def environment():
     """For building and running against the library in $TF_BUILD."""
     LIBRARY.symlink_to(os.environ["TF_BUILD"])
     installed = (LIBRARY / "twofold.pc").read_text()
     fields = installed[installed.index("Name:"):]
     (FOLDER / "twofold.pc").write_text(f"libdir={LIBRARY}\nincludedir={LIBRARY}/include\n{fields}")
-    return {"PATH": "/usr/bin:/bin:" + os.environ["PATH"], "PKG_CONFIG_PATH": str(FOLDER),
+    return {"PATH": search_path(), "PKG_CONFIG_PATH": str(FOLDER),
             "LD_LIBRARY_PATH": str(LIBRARY), "NODE_EXTRA_CA_CERTS": "", "npm_config_offline": "true",
             "npm_config_update_notifier": "false", "GOROOT": "", "GOPROXY": "off", "GOFLAGS": "-buildvcs=false",
             "GOCACHE": os.environ.get("GOCACHE") or os.path.expanduser("~/.cache/go-build"),

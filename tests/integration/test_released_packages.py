@@ -1,6 +1,7 @@
 """A sample of the last release's own tests of Go, Rust and Node passes with this build (tests/compat/README.md)."""
 # sanitizers only in: all
 # takes long
+import language_packages
 import lib
 import released_tests
 import releases
@@ -15,12 +16,20 @@ CASES = {"test_ticket_enrolls_and_an_unknown_key_is_refused", "test_lent_object_
          *(f"test_{case}_in_{language}" for case in IN_EACH_LANGUAGE for language in LANGUAGES)}
 
 
+def run_sample(source):
+    """The release's helper would prefer Debian's C compiler and Node.js."""
+    helper = source / "tests/integration/language_packages.py"
+    before, after = helper.read_text("utf-8").split('"/usr/bin:/bin:" + os.environ["PATH"]')
+    helper.write_text(before + repr(language_packages.search_path()) + after, "utf-8")
+    released_tests.run_cases(source / SCRIPT, CASES)
+
+
 def test_released_packages_run_on_this_library(world):
-    released_tests.run_cases(released_tests.extract(world) / SCRIPT, CASES)
+    run_sample(released_tests.extract(world))
 
 
 def test_released_programs_run_on_these_packages(world):
-    released_tests.run_cases(released_tests.extract(world, ("python", *LANGUAGES)) / SCRIPT, CASES)
+    run_sample(released_tests.extract(world, ("python", *LANGUAGES)))
 
 
 releases.allow_build_time(globals())  # each compiles the three packages

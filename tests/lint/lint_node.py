@@ -1,6 +1,7 @@
 """The Node package passes eslint, and tsc checks its code and examples against its declarations.
-Both come from npm, in the versions of tests/lint/node, because Debian's eslint cannot parse private fields."""
+Both come from npm, in the versions of tests/lint/node."""
 import os
+import shutil
 import subprocess
 import sys
 
@@ -18,11 +19,12 @@ def main() -> None:
     folder = os.path.abspath(os.path.join(os.environ.get("TF_OUT") or os.path.join(tree.root, "build"), "lint-node"))
     try:
         if original.contents(folder) != original.contents(TOOLS):
-            original.npm_ci(folder, [], TOOLS)
+            original.npm_ci(folder, TOOLS)
     except original.Missing as reason:
         lint.skip(reason)
     modules = os.path.join(folder, "node_modules")
-    for command in ([f"{modules}/.bin/eslint", "--ext=.js,.mjs", PACKAGE],
+    config = shutil.copy(os.path.join(TOOLS, "eslint.config.mjs"), folder)  # its imports need the modules
+    for command in ([f"{modules}/.bin/eslint", "--config", config, PACKAGE],
                     [f"{modules}/.bin/tsc", "--typeRoots", f"{modules}/@types", "--project", PACKAGE]):
         run = subprocess.run(command, cwd=tree.root, check=False, capture_output=True, text=True)
         if run.returncode != 0:

@@ -57,4 +57,8 @@ function rethrow(error) {
   throw error;
 }
 
-module.exports = { TwofoldError, abortError, isRejection, libraryError, rethrow };
+exports.TwofoldError = TwofoldError;
+exports.abortError = abortError;
+exports.isRejection = isRejection;
+exports.libraryError = libraryError;
+exports.rethrow = rethrow;

@@ -1,6 +1,5 @@
 "use strict";
 const check = require("./arguments.js");
-const { makeClosable } = require("./closable.js");
 const { CLOSE_TIMEOUT, Client } = require("./client.js");
 const { rethrow } = require("./error.js");
 const { addon, event, Field, Verb } = require("./native.js");
@@ -87,15 +86,17 @@ class Relay {
     const failure = await this.#client.stopped;
     if (failure) throw failure;
   }
+
+  [Symbol.asyncDispose]() {
+    return this.close();
+  }
 }
 
-/** @type {import("..").connect} */
+/** @type {typeof import("..").connect} */
 async function connect(uri = process.env.TWOFOLD_URI ?? "", options = {}) {
   const words = check.word("the URI", uri) + "\0" + check.options(options, ["onState", "onRefusal"]);
   const client = new Client(options);
-  return /** @type {Relay & import("..").Closable} */ (new Relay(client, await client.open(words)));
+  return new Relay(client, await client.open(words));
 }
-
-makeClosable(Relay);
 
 module.exports = { connect };

@@ -2,7 +2,6 @@
 "use strict";
 const { inspect } = require("node:util");
 const check = require("./arguments.js");
-const { makeClosable } = require("./closable.js");
 const { isRejection } = require("./error.js");
 const { event, Field, Type, Verb } = require("./native.js");
 const { Reference, numbersOf, readData } = require("./references.js");
@@ -78,10 +77,8 @@ class Server {
   #cookie;
   /** @type {"opening" | "serving" | "failed" | "heeded"} the last one once the program has asked for its end */
   #state = "opening";
-  /** @type {(failure?: TwofoldError) => void} */
-  #onEnd = () => {};
-  /** @type {Promise<TwofoldError | undefined>} */
-  #ended = new Promise((resolve) => (this.#onEnd = resolve));
+  /** @type {PromiseWithResolvers<TwofoldError | void>} */
+  #ended = Promise.withResolvers();
 
   /**
    * @param {Client} client
@@ -102,7 +99,7 @@ class Server {
           resolve(this);
         }
         if (type === Type.CALLED) handleCall(client, handler);
-        if (type === Type.DONE) this.#onEnd();
+        if (type === Type.DONE) this.#ended.resolve();
       },
       fail: (error) => {
         if (this.#state === "serving" && error.code !== "closed") {
@@ -110,7 +107,7 @@ class Server {
           unheededFailures++;
         }
         reject(error);
-        this.#onEnd(error);
+        this.#ended.resolve(error);
       },
     }).cookie;
   }
@@ -125,10 +122,14 @@ class Server {
     await this.#heedEnd();
   }
 
+  [Symbol.asyncDispose]() {
+    return this.close();
+  }
+
   #heedEnd() {
     if (this.#state === "failed") unheededFailures--;
     this.#state = "heeded";
-    return this.#ended;
+    return this.#ended.promise;
   }
 }
 
@@ -178,7 +179,5 @@ function exportObject(client, handler, options) {
   });
   return new ExportedObject(client, request);
 }
-
-makeClosable(Server);
 
 module.exports = { Server, exportObject };

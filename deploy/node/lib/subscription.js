@@ -1,7 +1,6 @@
 "use strict";
 const { setImmediate } = require("node:timers/promises");
 const check = require("./arguments.js");
-const { makeClosable } = require("./closable.js");
 const { abortError, libraryError } = require("./error.js");
 const { addon, event, Field, Type, Verb } = require("./native.js");
 
@@ -90,9 +89,8 @@ class Subscription {
   #yielding;
   /** @type {TwofoldError | undefined} */
   #failure;
-  /** @type {(nothing?: undefined) => void} */
-  #onEnd = () => {};
-  #ended = new Promise((resolve) => (this.#onEnd = resolve));
+  /** @type {PromiseWithResolvers<void>} */
+  #ended = Promise.withResolvers();
 
   /**
    * @param {Client} client
@@ -161,14 +159,18 @@ class Subscription {
     this.#items = [];
     this.#client.notify(Verb.cancel, this.#cookie);
     this.#wake();
-    await (timeout === check.FOREVER ? this.#ended : this.#endWithin(timeout));
+    await (timeout === check.FOREVER ? this.#ended.promise : this.#endWithin(timeout));
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.close();
   }
 
   /** @param {number} ms */
   #endWithin(ms) {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(reject, ms, libraryError("timeout", "the last confirmations may not be stored", true));
-      this.#ended.then(() => resolve(clearTimeout(timer)));
+      this.#ended.promise.then(() => resolve(clearTimeout(timer)));
     });
   }
 
@@ -217,10 +219,8 @@ class Subscription {
     this.#failure = failure;
     if (failure?.code === "taken_over") this.#items = []; // the successor gets them
     this.#wake();
-    this.#onEnd();
+    this.#ended.resolve();
   }
 }
-
-makeClosable(Subscription);
 
 module.exports = { Subscription };

@@ -37,7 +37,10 @@ const checks = {
     const server = await relay.serve("desk", () => ({ title: "tea", body: "green" }));
     const [[warning], answer] = await Promise.all([once(process, "warning"), relay.call("desk", "order")]);
     assert.match(`${answer} ${warning.message}`, /^green .*"title"/);
-    for (const each of [server, await relay.subscribe("news"), relay]) await each[Symbol.asyncDispose ?? "close"]();
+    {
+      await using stack = new AsyncDisposableStack();
+      for (const each of [relay, await relay.subscribe("news"), server]) stack.use(each);
+    }
     await assert.rejects(relay.flush(), { code: "closed" });
   },
 };
