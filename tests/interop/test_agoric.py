@@ -30,8 +30,8 @@ if os.environ.get("TF_QUICK"):
 class Runner:
     """The programs that worlds run on, begun when they are first needed, and again after a fault."""
 
-    def __init__(self, node, folder, driver):
-        self.commands = {"v": lambda: Vats(node, folder), "n": lambda: Process([driver])}
+    def __init__(self, folder, driver):
+        self.commands = {"v": lambda: Vats(folder), "n": lambda: Process([driver])}
         self.vats, self.nodes = None, {}
         self.happened = Counter()
 
@@ -109,11 +109,11 @@ def main():
         print(f"failed   example: {failure}")
     results = [not failures]
     try:
-        node, modules = original.get(os.path.abspath(folder))
+        modules = original.get(os.path.abspath(folder))
     except original.Missing as missing:
         print(missing)
         return 77 if all(results) else 1
-    runner = Runner(node, modules, os.path.join(os.path.abspath(folder), "tests", "interop", "tf-refs-driver"))
+    runner = Runner(modules, os.path.join(os.path.abspath(folder), "tests", "interop", "tf-refs-driver"))
     for shape, count in SHAPES.items() if options.shape is None else [(options.shape, SHAPES.get(options.shape, 30))]:
         first, _, last = options.seeds.partition("..")
         seeds = list(range(int(first), int(last) + 1)) if options.seeds else list(range(count))

@@ -1,4 +1,4 @@
-"""Gets the original implementation: Node.js and the npm package that package.json names, with the versions and hashes
+"""Gets the original implementation: the npm package that package.json names, with the versions and hashes
 of package-lock.json, installed into the build folder."""
 import os
 import re
@@ -8,21 +8,11 @@ import subprocess
 HERE = os.path.dirname(os.path.abspath(__file__))
 UNFINISHED = "unfinished"  # this file marks an installation that has failed or was interrupted
 FILES = ("package.json", "package-lock.json")
-NODE_LEAST = (20, 9)
 HANG = 600  # seconds for npm; ends what hangs
 
 
 class Missing(Exception):
     """It cannot be had here; the text says why."""
-
-
-def node_version(node):
-    try:
-        text = subprocess.run([node, "--version"], check=False, capture_output=True, text=True).stdout
-    except OSError:
-        return (0, 0)
-    match = re.match(r"v(\d+)\.(\d+)", text)
-    return (int(match.group(1)), int(match.group(2))) if match else (0, 0)
 
 
 def contents(folder):
@@ -34,7 +24,7 @@ def contents(folder):
         return None
 
 
-def npm_ci(folder, options, source=HERE):
+def npm_ci(folder, source):
     npm = shutil.which("npm")
     if npm is None:
         raise Missing("npm is not installed")
@@ -44,8 +34,7 @@ def npm_ci(folder, options, source=HERE):
         shutil.copy(os.path.join(source, name), folder)
     command = [npm, "ci", "--ignore-scripts", "--legacy-peer-deps", "--no-audit", "--no-fund", "--fetch-retries=1"]
     try:
-        run = subprocess.run([*command, *options], cwd=folder, check=False, capture_output=True, text=True,
-                             timeout=HANG)
+        run = subprocess.run(command, cwd=folder, check=False, capture_output=True, text=True, timeout=HANG)
     except subprocess.TimeoutExpired:
         raise Missing(f"npm did not end within {HANG} s") from None
     if run.returncode == 0:
@@ -58,15 +47,8 @@ def npm_ci(folder, options, source=HERE):
 
 
 def get(build):
-    """(node, the folder that holds node_modules)."""
+    """The folder that holds node_modules."""
     folder = os.path.join(build, "tests", "interop", "original")
-    node = shutil.which("node")
-    is_late = node is not None and node_version(node) >= NODE_LEAST
-    machine = {"x86_64": "x64", "aarch64": "arm64"}.get(os.uname().machine, "none")
-    bundled = os.path.join(folder, "node_modules", f"node-linux-{machine}", "bin", "node")
-    if contents(folder) != contents(HERE) or not (is_late or os.path.exists(bundled)):
-        npm_ci(folder, ["--omit=optional"] if is_late else [])
-    node = node if is_late else bundled
-    if node_version(node) < NODE_LEAST:
-        raise Missing("Node.js {}.{} or later is not installed, and npm has none for this machine".format(*NODE_LEAST))
-    return node, folder
+    if contents(folder) != contents(HERE):
+        npm_ci(folder, HERE)
+    return folder

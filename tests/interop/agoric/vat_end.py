@@ -16,8 +16,8 @@ ERROR_TEXT = '#{"#error":"data is not callable","name":"TypeError"}'
 class Vats(Process):
     """vat.mjs."""
 
-    def __init__(self, node, folder):
-        super().__init__([node, os.path.join(os.path.dirname(__file__), "vat.mjs"), folder])
+    def __init__(self, folder):
+        super().__init__(["node", os.path.join(os.path.dirname(__file__), "vat.mjs"), folder])
 
     def ask(self, vat, ask, **rest):
         self.write(json.dumps({"vat": vat, "ask": ask, **rest}))

@@ -49,7 +49,7 @@ def node_modules(subfolder=""):
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
             if original.contents(folder) != original.contents(HERE / subfolder):
-                original.npm_ci(folder, [], HERE / subfolder)
+                original.npm_ci(folder, HERE / subfolder)
         except original.Missing as reason:
             raise lib.Skip(str(reason)) from None
     signal.alarm(remaining)

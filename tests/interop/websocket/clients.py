@@ -36,7 +36,7 @@ def node_modules():
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
             if original.contents(folder) != original.contents(HERE):
-                original.npm_ci(folder, [], HERE)
+                original.npm_ci(folder, HERE)
         except original.Missing as reason:
             raise lib.Skip(str(reason)) from None
     signal.alarm(remaining)
