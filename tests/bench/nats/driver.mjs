@@ -1,15 +1,16 @@
 // Answers `connect` and `flood` like tests/integration/programs/driver.mjs, with a JetStream stream in memory.
 import { createInterface } from "node:readline";
-import { connect } from "nats";
+import { jetstream, jetstreamManager } from "@nats-io/jetstream";
+import { connect } from "@nats-io/transport-node";
 
 let stream;
 for await (const line of createInterface({ input: process.stdin })) {
   const [tag, verb, name, count, size] = line.split(" ");
   if (verb === "connect") {
     const connection = await connect({ servers: name, noAsyncTraces: true }); // its fastest setting
-    const manager = await connection.jetstreamManager();
+    const manager = await jetstreamManager(connection);
     await manager.streams.add({ name: "bench", subjects: ["bench"], storage: "memory" });
-    stream = connection.jetstream();
+    stream = jetstream(connection);
   } else {
     const body = Buffer.alloc(Number(size));
     let left = Number(count);
