@@ -89,7 +89,7 @@ def test_page_of_the_manual_meets_the_faults_of_a_lab(world):
     server = run(world, sys.executable, "-u", "-m", "http.server", "0", "--bind", "127.0.0.1", "--directory", "site")
     url = server.out.wait_match(r"\((http:\S+)\)")[1].decode()
     world.write("test.sh", 'sed "s/127.0.0.1:7480/$TWOFOLD_WEBSOCKET/" page.html > site/index.html\n'
-                           f"twofold token alice > site/token\nnode lab_page.mjs {chromium} {url}\n")
+                           f"twofold token alice --channel news > site/token\nnode lab_page.mjs {chromium} {url}\n")
     scenario = "[scenario]\npatience 10m\n[nodes]\nrelay depot config depot.conf\nclient web exec sh -e test.sh\n"
     program = lab.start(world, scenario, mode="forwarders")
     assert program.wait() == lib.OK, program.out.text() + program.err.tail()
