@@ -11,7 +11,10 @@ import subprocess
 
 import lint
 
-COMPILERS = ["arm-linux-gnueabihf-gcc", "musl-gcc"]
+CLANG = "clang-22"
+# Each target has the headers of its C library in this folder.
+TARGETS = {"armv7a-linux-gnueabihf": "/usr/arm-linux-gnueabihf/include",
+           f"{os.uname().machine}-linux-musl": f"/usr/include/{os.uname().machine}-linux-musl"}
 
 
 def commands(tree):
@@ -23,18 +26,19 @@ def commands(tree):
         if not path.startswith("tests/"):
             words = shlex.split(command.replace("-isystem ", "-isystem"))
             flags = [word for word in words if word.startswith(("-D", "-I", "-isystem", "-W", "-std"))]
-            yield from ([compiler, "-fsyntax-only", "-Werror", *flags, *host, path] for compiler in COMPILERS)
+            for target, headers in TARGETS.items():
+                yield [CLANG, "--target=" + target, "-fsyntax-only", "-Werror", "-nostdlibinc", *flags,
+                       "-idirafter", headers, *host, path]
 
 
 def main():
-    for compiler in COMPILERS:
-        if not shutil.which(compiler):
-            lint.skip(f"{compiler} is not installed")
+    if not shutil.which(CLANG) or not all(map(os.path.isdir, TARGETS.values())):
+        lint.skip(f"needs {CLANG}, libc6-dev-armhf-cross and musl-dev")
     tree = lint.Tree()
     with concurrent.futures.ThreadPoolExecutor(int(os.environ.get("TF_JOBS", "2"))) as pool:
         for run in pool.map(lambda command: subprocess.run(command, cwd=tree.root), commands(tree)):
             if run.returncode != 0:
-                tree.found(run.args[-1], 1, f"does not compile with {run.args[0]}")
+                tree.found(run.args[-1], 1, f"does not compile with {run.args[1]}")
     tree.end()
 
 
