@@ -76,8 +76,9 @@ def _compile_library() -> bytes:
     with tempfile.TemporaryDirectory() as build:
         configure = ["cmake", "-S", str(CMAKE_LISTS.parent), "-B", build, "-DTF_PROGRAMS=OFF", "-DCMAKE_SKIP_RPATH=ON"]
         if not shutil.which("cmake") or subprocess.run(configure).returncode != 0:
-            raise SystemExit("libtwofold is not installed, and building it needs these packages. On Debian 12:\n"
-                             f"  apt-get install build-essential cmake pkg-config {packages}")
+            raise SystemExit("libtwofold is not installed, and building it needs GCC 16 and CMake 4.4 in PATH, "
+                             "and these packages on Debian 12:\n"
+                             f"  apt-get install build-essential pkg-config {packages}")
         jobs = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)))
         subprocess.run(["cmake", "--build", build, "--target", "twofold_shared", "-j", jobs], check=True)
         return Path(build, "libtwofold.so").read_bytes()

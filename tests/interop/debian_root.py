@@ -2,6 +2,7 @@
 import contextlib
 import os
 import re
+import shutil
 import signal
 import sys
 import tempfile
@@ -17,6 +18,9 @@ from machine import until  # noqa: E402
 PRELUDE = ('export HOME=/root PATH=/usr/local/bin:/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive\n'
            'unset TMPDIR CMAKE_C_COMPILER_LAUNCHER; cd\n'
            'sudo() { "$@"; }\n')
+# With these options of bootstrap(), a root trusts the same certificate authorities as this machine.
+TRUST = ("--include=ca-certificates", "--customize-hook=sync-in /usr/local/share/ca-certificates "
+         "/usr/local/share/ca-certificates", '--customize-hook=chroot "$1" update-ca-certificates')
 Shell = Callable[..., str]
 
 
@@ -52,6 +56,19 @@ def bootstrap(world: lib.World, *options: str, target: str = "root", suite: str 
     # The mount namespace keeps an interrupted run from leaving mounts in the directory that is then deleted.
     return start(world, "unshare", "--mount", "mmdebstrap", "--variant=apt", "--dpkgopt=force-unsafe-io",
                  "--aptopt", proxies, "--skip=cleanup/apt/lists", *options, suite, target, mirrors[0])
+
+
+def micromamba() -> str:
+    path = shutil.which("micromamba")
+    if not path:
+        raise lib.Skip("needs micromamba")
+    return path
+
+
+def install_toolchain(world: lib.World, checkout: str) -> None:
+    """The root must have been made with TRUST."""
+    shutil.copy(micromamba(), world.path("root/usr/local/bin"))
+    shell_in_root(world)(f"'{checkout}/deploy/install-toolchain' /usr/local gcc cmake")
 
 
 @contextlib.contextmanager

@@ -12,7 +12,7 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-from debian_root import ROOT, Shell, bootstrap, finish, shell
+from debian_root import ROOT, TRUST, Shell, bootstrap, finish, micromamba, shell
 
 import lib
 import manual
@@ -57,12 +57,13 @@ def check_image(world: lib.World, podman: Shell, database: postgres.Server) -> N
 def test_image_runs_a_depot(world: lib.World, start_database: Callable[[], postgres.Server]) -> None:
     if os.geteuid() != 0 or not all(map(shutil.which, ("podman", "mmdebstrap"))):
         raise lib.Skip("needs root, podman and mmdebstrap")
+    folder = os.path.dirname(micromamba())
     podman = shell(world, "unshare", "--mount", "env", "BUILDAH_ISOLATION=chroot", "BUILDAH_LAYERS=false",
                    "CONTAINERS_STORAGE_CONF=" + world.write("storage.conf", STORAGE.format(world.folder)),
                    "CONTAINERS_CONF=" + world.write("containers.conf", SETTINGS.format(world.folder)))
-    finish(bootstrap(world, target="base.tar"))
+    finish(bootstrap(world, *TRUST, target="base.tar"))
     podman(f"podman import {world.path('base.tar')} docker.io/library/debian:12-slim")
-    podman(f"cd {ROOT}\n" + manual.block("podman build"))
+    podman(f"cd {ROOT}; PATH+=:{folder}\n" + manual.block("podman build"))
     check_image(world, podman, start_database())
 
 

@@ -6,7 +6,7 @@ import os
 import re
 import shutil
 
-from debian_root import ROOT, bootstrap, finish, lib, shell_in_root, start
+from debian_root import ROOT, TRUST, bootstrap, finish, install_toolchain, lib, shell_in_root, start
 
 CHECKOUT = "/home/user/my projects/twofold"
 # Unlike chroot, pivot_root lets the user make namespaces, which the manual's tests need.
@@ -25,9 +25,10 @@ env -i setpriv --reuid user --regid user --init-groups --reset-env bash -ec "$1"
 def make_system(world):
     if os.geteuid() != 0 or not shutil.which("mmdebstrap"):
         raise lib.Skip("it needs root and mmdebstrap")
-    finish(bootstrap(world, "--include=sudo,mount,passwd,ca-certificates", suite="trixie"))
+    finish(bootstrap(world, *TRUST, "--include=sudo,mount,passwd", suite="trixie"))
     shutil.copy("/etc/hosts", world.path("root/etc"))
     os.renames(world.clone(), world.path("root" + CHECKOUT))
+    install_toolchain(world, CHECKOUT)
     shell_in_root(world)("useradd user; chown -R user /home/user; echo 'user ALL=NOPASSWD: ALL' >/etc/sudoers.d/user")
 
 

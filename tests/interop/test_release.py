@@ -13,7 +13,7 @@ import tarfile
 import zipfile
 from pathlib import Path
 
-from debian_root import ROOT, booted, bootstrap, finish, shell_in_root, start
+from debian_root import ROOT, TRUST, booted, bootstrap, finish, install_toolchain, shell_in_root, start
 
 import lib
 import machine
@@ -35,7 +35,8 @@ assert sqlite3.connect(":memory:").execute("SELECT sqlite_version()").fetchone()
 def build() -> None:
     if os.geteuid() != 0 or os.uname().machine != "x86_64":
         raise lib.Skip("needs root on amd64")
-    require("aarch64-linux-gnu-gcc", "arm-linux-gnueabihf-gcc", "qemu-aarch64", "qemu-arm", "mmdebstrap", "nft")
+    require("clang-22", "node", "aarch64-linux-gnu-gcc", "arm-linux-gnueabihf-gcc", "qemu-aarch64", "qemu-arm",
+            "mmdebstrap", "nft")
     subprocess.run(manual.block("deploy/build-release"), shell=True, cwd=ROOT, check=True)
 
 
@@ -79,6 +80,7 @@ def test_archives_have_checksums_and_licenses(world: lib.World) -> None:
     for architecture in EMULATORS:
         folder = unpack(world, architecture)
         assert {"twofold", "libssl-dev", "libc6-dev", "LGPL-2.1"} <= set(os.listdir(folder / "licenses"))
+        assert "Runtime Library Exception" in next(folder.glob("licenses/libgcc-*")).read_text("utf-8")
         assert "twofold: OK" in finish(start(world, "env", "-C", folder, "sha256sum", "-c", "SHA256SUMS"))
     assert finish(start(world, "env", "-C", DIST, "sha256sum", "-c", "SHA256SUMS")).count(": OK") == 3 * len(EMULATORS)
 
@@ -298,7 +300,7 @@ def test_wheels_export_only_twofold_and_need_only_the_glibc_of_their_tag(world: 
 
 def test_pip_names_the_missing_packages_and_then_builds_the_library(world: lib.World) -> None:
     program = static_program(world, "amd64")
-    finish(bootstrap(world, "--include=python3-venv,git"))
+    finish(bootstrap(world, *TRUST, "--include=python3-venv,git"))
     shutil.copy("/etc/hosts", world.path("root/etc"))
     shutil.copytree(world.clone(), world.path("root/root/source"), ignore=shutil.ignore_patterns(".git", "tests"))
     run = shell_in_root(world)
@@ -306,9 +308,11 @@ def test_pip_names_the_missing_packages_and_then_builds_the_library(world: lib.W
     run("python3 -m venv venv; cd source; git init; git add .\n"
         "git -c user.name=a -c user.email=a@example.org commit -m a")
     install = manual.block("git+REPOSITORY").replace("REPOSITORY", "file:///root/source")
-    advice = re.findall(r"apt-get install .*", run("exec 2>&1\n" + install, 1))[0]
-    assert "jansson" not in advice
-    run(f"{advice} -y --no-install-recommends\n{install}rm -r source")
+    refusal = run("exec 2>&1\n" + install, 1)
+    advice = re.findall(r"apt-get install .*", refusal)[0]
+    assert "GCC 16 and CMake 4.4" in refusal and "jansson" not in advice
+    install_toolchain(world, "source")
+    run(f"{advice} -y --no-install-recommends\n{install}rm -r source /usr/local/lib/twofold-toolchain")
     shutil.copy(program[0], world.path("root"))
     enter = ["chroot", world.path("root")]
     check_readme_in_python(Machine(world, "server"), [*enter, "/twofold"], [*enter, "/root/venv/bin/python"])

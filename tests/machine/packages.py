@@ -26,6 +26,7 @@ def last_release(world: lib.World) -> Path:
     """It runs only until the upgrade, so it is built without optimization, which is quicker."""
     def build(folder: Path) -> None:
         releases.extract(world.path("release"))
+        finish(start(world, "sed", "-i", "s/ cmake,//", "release/deploy/debian/control"))  # CMake comes from PATH
         date = finish(start(world, "git", "-C", cache.ROOT, "log", "-1", "--format=%ct", releases.LAST)).strip()
         finish(start(world, "env", f"SOURCE_DATE_EPOCH={date}", "DEB_BUILD_OPTIONS=terse noopt",
                      "release/deploy/build-packages", folder))
