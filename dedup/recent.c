@@ -2,7 +2,7 @@
 
 #include "dedup/bloom.h"
 
-_Static_assert(sizeof(tf_recent_key) == TF_NODE_ID_LEN + 16, "keys are hashed and compared as bytes");
+static_assert(sizeof(tf_recent_key) == TF_NODE_ID_LEN + 16, "keys are hashed and compared as bytes");
 
 typedef struct entry {
     tf_recent_key key;

@@ -3,8 +3,6 @@
 #ifndef TF_HANDSHAKE_OPENSSL_EXIT_H
 #define TF_HANDSHAKE_OPENSSL_EXIT_H
 
-#include <stdbool.h>
-
 /* True if OpenSSL has freed its state nevertheless: the program has called OPENSSL_cleanup, or had used OpenSSL before it
  * loaded this library with dlopen. Most of OpenSSL's functions crash from then on. */
 bool tf_openssl_has_exited(void);

@@ -12,7 +12,7 @@
 #define KEY_FRAME (KEY_RECEIPT + 1u)
 #define ROUTE_BITS ((unsigned)TF_RECEIPT_ROUTES)
 
-_Static_assert(KEY_FRAME + TF_LEGS_MAX <= 1u << KEY_BITS, "each kind of key has a number");
+static_assert(KEY_FRAME + TF_LEGS_MAX <= 1u << KEY_BITS, "each kind of key has a number");
 
 typedef struct copies {
     uint32_t delivered; /* segments */

@@ -5,7 +5,7 @@
 #define WHOLE (TF_SEGMENT_FIRST | TF_SEGMENT_LAST)
 #define VAR_LIMIT ((uint64_t)1 << 62)
 
-_Static_assert(1 + 8 + 2 + TF_SEGMENT_DATA_MAX <= TF_PACKET_PLAIN_BASE, "a bulk segment fits a base packet");
+static_assert(1 + 8 + 2 + TF_SEGMENT_DATA_MAX <= TF_PACKET_PLAIN_BASE, "a bulk segment fits a base packet");
 
 bool tf_bulk_frame_is_next(const tf_reader *r)
 {

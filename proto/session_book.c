@@ -9,7 +9,7 @@
 #define ITEM (UINT64_C(1) << 32)
 #define RESULT (UINT64_C(1) << 48)
 
-_Static_assert(TF_OUT_QUEUE_ITEMS < RESULT / ITEM, "the items of a share fit their bits");
+static_assert(TF_OUT_QUEUE_ITEMS < RESULT / ITEM, "the items of a share fit their bits");
 
 static uint64_t counts_of(const tf_session *s, uint32_t share)
 {

@@ -148,7 +148,7 @@ uint64_t tf_bridge_number(const tf_peer *peer, const char *bridge, const char *n
 
 const char *tf_bridge_text(const tf_peer *peer, const char *bridge, const char *name)
 {
-    static _Thread_local tf_bridge_status status;
+    static thread_local tf_bridge_status status;
     const tf_bridge *found = find(peer, bridge);
     if (found == NULL || name == NULL) {
         return NULL;

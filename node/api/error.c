@@ -7,8 +7,8 @@
 
 #define TEXT_MAX 768u
 
-static _Thread_local char last_code[TF_REFUSAL_CODE_MAX + 1];
-static _Thread_local char last_text[TEXT_MAX];
+static thread_local char last_code[TF_REFUSAL_CODE_MAX + 1];
+static thread_local char last_text[TEXT_MAX];
 
 const char *tf_error_code(void)
 {

@@ -15,7 +15,7 @@ typedef struct field {
     tf_slice text; /* without data: the field is a number */
 } field;
 
-static _Thread_local char last_text[TF_URI_TEXT_MAX];
+static thread_local char last_text[TF_URI_TEXT_MAX];
 
 static field find(const field *fields, size_t count, const char *name)
 {

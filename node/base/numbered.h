@@ -8,7 +8,7 @@ typedef struct tf_numbered {
     struct tf_numbered_item {
         uint64_t number;
         void *value;
-    } * items;
+    } *items;
     size_t count;
     size_t capacity;
 } tf_numbered;

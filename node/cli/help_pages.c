@@ -1,6 +1,5 @@
 #include "node/cli/help_pages.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 #define CLIENT_OPTIONS "timeout wait identity routes connect-timeout json verbose"

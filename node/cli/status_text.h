@@ -3,7 +3,6 @@
 #define TF_NODE_CLI_STATUS_TEXT_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 void tf_status_print(const json_t *status, bool color, FILE *out);
 

@@ -4,7 +4,7 @@
 #define PIPELINED_MAX ((size_t)24 * 1024) /* covers a link's first window; a refused `open` wastes no more */
 #define SEND_COST 32u                     /* bounds the number of calls that the peer has to hold */
 
-_Static_assert(PIPELINED_MAX / SEND_COST < TF_HELD_ITEMS_MAX, "the peer has room for them");
+static_assert(PIPELINED_MAX / SEND_COST < TF_HELD_ITEMS_MAX, "the peer has room for them");
 
 /* A call whose body goes ahead as bulk would wait for a round trip, and then find its promise resolved to data. */
 void tf_client_pipeline_begin(tf_client_channel *channel)

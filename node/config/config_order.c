@@ -7,8 +7,8 @@
 
 #define SECTIONS_MAX TF_CONFIG_CHANNELS_MAX
 
-_Static_assert(TF_CONFIG_TOPICS_MAX <= SECTIONS_MAX && SECTIONS_MAX <= UINT16_MAX, "an order has room for either kind");
-_Static_assert(2 * TF_CONFIG_CHANNELS_MAX <= TF_TRAFFIC_RULES_MAX, "a section can set priority and metered");
+static_assert(TF_CONFIG_TOPICS_MAX <= SECTIONS_MAX && SECTIONS_MAX <= UINT16_MAX, "an order has room for either kind");
+static_assert(2 * TF_CONFIG_CHANNELS_MAX <= TF_TRAFFIC_RULES_MAX, "a section can set priority and metered");
 
 /* Compares two sections by their indexes in the file. */
 typedef bool narrowness_test(const void *sections, size_t inner, size_t outer);

@@ -3,7 +3,7 @@
 #include "node/hub/readers.h"
 #include "node/rpc/push.h"
 
-_Static_assert(TF_PUSH_GENERATION_MAX == UINT32_MAX, "a generation is the lower half of an epoch");
+static_assert(TF_PUSH_GENERATION_MAX == UINT32_MAX, "a generation is the lower half of an epoch");
 
 /* -- hidden cursors ------------------------------------------------------------------------------------------------ */
 

@@ -11,10 +11,7 @@
 #include "node/hub/trims.h"
 #include "node/rpc/bridge_report.h"
 
-#define METHOD(text)                                                                                                   \
-    {                                                                                                                  \
-        (const uint8_t *)(text), sizeof(text) - 1                                                                      \
-    }
+#define METHOD(text) {(const uint8_t *)(text), sizeof(text) - 1}
 
 static tf_port_call port_call(const tf_call *call, tf_channel *channel)
 {

@@ -10,7 +10,7 @@
 #define LOW_MASK ((1u << LOW_BITS) - 1u)
 #define ANSWERS 16u
 
-_Static_assert(TF_BATCH_ITEMS <= LOW_MASK, "a count fits the low bits");
+static_assert(TF_BATCH_ITEMS <= LOW_MASK, "a count fits the low bits");
 
 /* Resolutions that go into one message. */
 typedef struct answers {

@@ -17,7 +17,7 @@
 #define TIME_PREFIX "time:"
 #define TIME_PREFIX_LEN (sizeof(TIME_PREFIX) - 1)
 
-_Static_assert(PREFIX_LEN + TF_PEER_NAME_MAX + TARGET_LEN <= TF_CURSOR_NAME_MAX, "every section's name must fit");
+static_assert(PREFIX_LEN + TF_PEER_NAME_MAX + TARGET_LEN <= TF_CURSOR_NAME_MAX, "every section's name must fit");
 
 const tf_node_id tf_broker_push_owner = {"twofold MQTT broker bridges"};
 

@@ -7,7 +7,7 @@
 #define INDEX_LEN 5u
 #define NAME_LEN (DIGEST_LEN + INDEX_LEN)
 
-_Static_assert(TF_PATTERN_SHARES_MAX < 1u << 4 * INDEX_LEN, "every index must fit");
+static_assert(TF_PATTERN_SHARES_MAX < 1u << 4 * INDEX_LEN, "every index must fit");
 
 static tf_slice name_of(uint64_t digest, uint32_t index, uint8_t out[NAME_LEN])
 {

@@ -6,10 +6,7 @@
 #include "proto/wire.h"
 
 #define PREFIX "~circuit/"
-#define WORD(text)                                                                                                     \
-    {                                                                                                                  \
-        (const uint8_t *)(text), sizeof(text) - 1                                                                      \
-    }
+#define WORD(text) {(const uint8_t *)(text), sizeof(text) - 1}
 
 static const char digits[] = "0123456789abcdef";
 static const tf_slice stems[] = {

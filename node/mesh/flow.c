@@ -3,7 +3,7 @@
 #define SHARED_BYTES (8u << 20)     /* divided among the pipes of a connection, for each direction */
 #define SWEEP_SPACING (100 * TF_MS) /* bounds the cost of many flows that expire one after another */
 
-_Static_assert(TF_FLOW_DATAGRAM_MAX == TF_FLOW_SIZE_MAX, "the API's limit is the wire's");
+static_assert(TF_FLOW_DATAGRAM_MAX == TF_FLOW_SIZE_MAX, "the API's limit is the wire's");
 
 static void enqueue(tf_pipe *pipe, tf_flow_queue *queue, tf_flow_datagram *datagram)
 {

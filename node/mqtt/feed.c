@@ -644,7 +644,7 @@ static tf_time run_feed(tf_mqtt_feed *feed)
 
 static void find_former_eras(tf_mqtt_feed *feed)
 {
-    _Static_assert(TF_MQTT_ERAS_MAX < 32, "each era has a bit");
+    static_assert(TF_MQTT_ERAS_MAX < 32, "each era has a bit");
     const tf_mqtt_broker *broker = feed->feeds->broker;
     feed->keeps_unread = tf_mqtt_keeps_unread(broker->hub, tf_mqtt_feed_name(feed));
     feed->former_eras = 0;

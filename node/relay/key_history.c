@@ -46,7 +46,7 @@ static tf_err read_ids(const char *path, tf_node_id ids[IDS], char why[TF_WHY_MA
 
 static tf_err write_ids(const char *path, const tf_node_id *ids, size_t count, char why[TF_WHY_MAX])
 {
-    _Static_assert(IDS <= TF_USED_KEYS_MAX, "both files fit");
+    static_assert(IDS <= TF_USED_KEYS_MAX, "both files fit");
     line lines[TF_USED_KEYS_MAX];
     for (size_t i = 0; i < count; i++) {
         tf_node_id_format(&ids[i], lines[i]);

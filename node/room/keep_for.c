@@ -9,7 +9,7 @@
 #include "node/sys/edge_mem.h"
 #include "proto/amounts.h"
 
-_Static_assert(TF_KEEP_FOR_MAX <= 8 * sizeof(tf_name_set), "each name needs a bit");
+static_assert(TF_KEEP_FOR_MAX <= 8 * sizeof(tf_name_set), "each name needs a bit");
 
 typedef struct search {
     const tf_claims *claims;

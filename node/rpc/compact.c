@@ -17,8 +17,8 @@ typedef enum form_id { PATCH, SEND, ACK, ACTIVITY, CONFIRM, CONFIRM_WITH_RESULT,
 /* Indexes of tf_compact.numbers. */
 typedef enum number_id { RESULT, ANSWERED, TIMESTAMP, EXPIRES, NEXT } number_id;
 
-_Static_assert(NEXT + 1 == TF_COMPACT_NUMBERS, "each number has its place");
-_Static_assert(HEAD_MAX <= TF_COMPACT_GROWTH, "the room holds a head beside the largest message");
+static_assert(NEXT + 1 == TF_COMPACT_NUMBERS, "each number has its place");
+static_assert(HEAD_MAX <= TF_COMPACT_GROWTH, "the room holds a head beside the largest message");
 
 typedef enum field_type {
     VALUE,     /* any MessagePack value that tends to repeat */

@@ -9,7 +9,7 @@
 #define OFFSET_MAX (384u + FIELDS_MAX) /* of the bytes sent ahead: also an envelope, and 256 bytes of arguments */
 #define HEADER_MAX TF_BODY_HEADER_MAX
 
-_Static_assert(HEADER_MAX >= TF_PART_HEADER_MAX && TF_JOIN_HEADER_MAX >= TF_PART_HEADER_MAX, "room for either header");
+static_assert(HEADER_MAX >= TF_PART_HEADER_MAX && TF_JOIN_HEADER_MAX >= TF_PART_HEADER_MAX, "room for either header");
 
 struct tf_transfer {
     tf_transfer *next; /* among the discarded */

@@ -7,11 +7,11 @@
 #include "node/runtime/vias.h"
 #include "node/sys/target.h"
 
-_Static_assert(sizeof(((tf_peer_route *)NULL)->interface) == IFNAMSIZ, "holds an interface name");
-_Static_assert(TF_UPLINK_NAME_MAX == IFNAMSIZ, "holds an interface name");
-_Static_assert(TF_EGRESS_MAX == TF_UPLINKS_MAX, "a scan fits the policy");
-_Static_assert(TF_STREAM_BINDS_MAX == TF_UPLINKS_MAX, "a dial can use every uplink");
-_Static_assert(TF_RESOLVE_UPLINKS_MAX == TF_UPLINKS_MAX, "a lookup can use every uplink");
+static_assert(sizeof(((tf_peer_route *)NULL)->interface) == IFNAMSIZ, "holds an interface name");
+static_assert(TF_UPLINK_NAME_MAX == IFNAMSIZ, "holds an interface name");
+static_assert(TF_EGRESS_MAX == TF_UPLINKS_MAX, "a scan fits the policy");
+static_assert(TF_STREAM_BINDS_MAX == TF_UPLINKS_MAX, "a dial can use every uplink");
+static_assert(TF_RESOLVE_UPLINKS_MAX == TF_UPLINKS_MAX, "a lookup can use every uplink");
 
 static tf_route other_of(tf_route route)
 {
@@ -30,8 +30,8 @@ tf_err tf_binding_init(tf_binding *b, const tf_peer *peer, unsigned leg)
     if (leg > 0) {
         return TF_OK;
     }
-    const char *const texts[] = {
-        [TF_ROUTE_STREAM] = peer->uri.stream_bind, [TF_ROUTE_DATAGRAM] = peer->uri.datagram_bind};
+    const char *const texts[] = {[TF_ROUTE_STREAM] = peer->uri.stream_bind,
+                                 [TF_ROUTE_DATAGRAM] = peer->uri.datagram_bind};
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         if (tf_bind_parse(&b->binds[i], tf_slice_str(texts[i])) != TF_OK) {
             return TF_ERR_USAGE;

@@ -8,8 +8,8 @@
 #include "paths/egress.h"
 #include "paths/nat64.h"
 
-_Static_assert(TF_HOST_ENDPOINTS_MAX == TF_PROXY_TARGETS_MAX, "a proxy can be asked for every endpoint");
-_Static_assert(TF_ENDPOINT_TEXT_MAX == TF_PROXY_TARGET_MAX, "holds an endpoint");
+static_assert(TF_HOST_ENDPOINTS_MAX == TF_PROXY_TARGETS_MAX, "a proxy can be asked for every endpoint");
+static_assert(TF_ENDPOINT_TEXT_MAX == TF_PROXY_TARGET_MAX, "holds an endpoint");
 
 typedef struct endpoints {
     tf_endpoint items[TF_HOST_ENDPOINTS_MAX];

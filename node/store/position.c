@@ -7,8 +7,8 @@
 #define NUMBERS_AT offsetof(tf_position, generation)
 #define NUMBERS_SIZE (TF_POSITION_NUMBERS * sizeof(uint64_t))
 
-_Static_assert(TF_PEER_NAME_MAX > TF_NODE_ID_LEN, "a sender holds a node id and its prefix");
-_Static_assert(sizeof(tf_position) == NUMBERS_AT + NUMBERS_SIZE, "only numbers follow the key");
+static_assert(TF_PEER_NAME_MAX > TF_NODE_ID_LEN, "a sender holds a node id and its prefix");
+static_assert(sizeof(tf_position) == NUMBERS_AT + NUMBERS_SIZE, "only numbers follow the key");
 
 tf_sender tf_sender_of(const char *name, const tf_node_id *key)
 {

@@ -18,10 +18,10 @@
 #define WITHHELD "[a ticket]"
 #define REMOTE_LIKE_MAX 64u /* a shorter word with the prefix may be the name of a remote, a file or a peer */
 
-_Static_assert(PREFIX_LEN + TF_BASE32_LEN(BYTES_MAX) < TF_TICKET_TEXT_MAX, "every ticket fits");
-_Static_assert(1 + TF_PEER_NAME_MAX + LIST_BYTES_MAX <= TF_ENROLL_ANSWER_MAX, "every answer fits");
-_Static_assert(2 + TF_TICKET_SECRET_LEN + TF_PEER_NAME_MAX <= TF_ENROLL_REQUEST_MAX, "every request fits");
-_Static_assert(TF_TICKET_RELAYS_MAX == 1 + TF_URI_OR_MAX, "a list is a URI");
+static_assert(PREFIX_LEN + TF_BASE32_LEN(BYTES_MAX) < TF_TICKET_TEXT_MAX, "every ticket fits");
+static_assert(1 + TF_PEER_NAME_MAX + LIST_BYTES_MAX <= TF_ENROLL_ANSWER_MAX, "every answer fits");
+static_assert(2 + TF_TICKET_SECRET_LEN + TF_PEER_NAME_MAX <= TF_ENROLL_REQUEST_MAX, "every request fits");
+static_assert(TF_TICKET_RELAYS_MAX == 1 + TF_URI_OR_MAX, "a list is a URI");
 
 /* -- fields -------------------------------------------------------------------------------------------------------- */
 

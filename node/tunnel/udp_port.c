@@ -13,7 +13,7 @@
 
 /* The sender of a datagram, and the packet info that makes replies leave from the address it was sent to. */
 typedef struct return_path {
-    _Alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(struct in6_pktinfo))];
+    alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(struct in6_pktinfo))];
     socklen_t control_len;
     tf_address address;
 } return_path;

@@ -11,7 +11,7 @@
 #define LOOP_EVENTS_LEAST 32 /* libevent asks for so many; the PostgreSQL store polls its own descriptor for fewer */
 
 static volatile uint64_t *longest;
-static _Thread_local uint64_t began;
+static thread_local uint64_t began;
 
 __attribute__((constructor)) static void map_file(void)
 {

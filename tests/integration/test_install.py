@@ -21,7 +21,7 @@ int main()
     return tf_node_open(nullptr, nullptr) != TF_ERR_USAGE || std::string(tf_version()) != TF_VERSION;
 }
 """
-STATIC_PROJECT = """cmake_minimum_required(VERSION 3.18)
+STATIC_PROJECT = """cmake_minimum_required(VERSION 4.4)
 project(user LANGUAGES CXX)
 find_package(twofold 0.1 REQUIRED)
 add_executable(user user.cc)

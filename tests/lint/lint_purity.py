@@ -29,7 +29,7 @@ def library_flags():
 def compile_one(tree, path, flags, folder):
     """(what the compiler said, symbols referred to, symbols defined, writable objects)"""
     result = os.path.join(folder, path.replace("/", "-") + ".o")
-    command = [os.environ.get("CC", "cc"), "-std=c11", "-D_GNU_SOURCE", "-U_FORTIFY_SOURCE", "-fno-stack-protector", "-O2",
+    command = [os.environ.get("CC", "cc"), "-std=c23", "-D_GNU_SOURCE", "-U_FORTIFY_SOURCE", "-fno-stack-protector", "-O2",
                "-I", tree.root, "-I", folder, *flags, "-c", os.path.join(tree.root, path), "-o", result]
     launcher = os.environ.get("CMAKE_C_COMPILER_LAUNCHER", "").split()
     run = subprocess.run([*launcher, *command], cwd=tree.root, check=False, capture_output=True, text=True)

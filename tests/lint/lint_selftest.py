@@ -105,10 +105,10 @@ def judge(name, rows, root):
 
 
 def judge_tidy(root):
-    if not shutil.which("clang-tidy"):
+    if not shutil.which("clang-tidy-22"):
         return 0
     plant(root, "node/planted_tidy.c", TIDY)
-    command = ["clang-tidy", "--quiet", os.path.join(root, "node/planted_tidy.c"), "--"]
+    command = ["clang-tidy-22", "--quiet", os.path.join(root, "node/planted_tidy.c"), "--"]
     run = subprocess.run(command, check=False, capture_output=True, text=True)
     if run.returncode != 0 and "cert-err33-c" in run.stdout:
         return 0

@@ -7,7 +7,7 @@ import lint
 
 # command, suffixes, end of the #! line
 CHECKS = [
-    (["clang-format", "--dry-run", "--Werror"], (".c", ".h"), ()),
+    (["clang-format-22", "--dry-run", "--Werror"], (".c", ".h"), ()),
     (["flake8", "--max-line-length=120"], (".py",), ("python3",)),
     (["shellcheck", "--format=gcc"], (".sh",), ("sh",)),
 ]

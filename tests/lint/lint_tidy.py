@@ -21,6 +21,7 @@ import time
 
 import lint
 
+TIDY = "clang-tidy-22"
 MODE = os.environ.get("TF_TIDY")
 # The analyzer's default of 225,000 steps for each function would take half of CI's time; tests/run explore uses it.
 FEWER_PATHS = [f"--extra-arg={word}" for word in "-Xclang -analyzer-config -Xclang max-nodes=15000".split()]
@@ -88,7 +89,7 @@ def cache_entry(tree, build, entry, files):
     """The name does not depend on where the checkout is."""
     settings = [os.path.join(tree.root, path) for path in (".clang-tidy", *tree.ending("/.clang-tidy"))]
     text = "\n".join([entry["command"], *(f"{path} {digest(path)}" for path in
-                                          (os.path.realpath(shutil.which("clang-tidy")), *settings, *files))])
+                                          (os.path.realpath(shutil.which(TIDY)), *settings, *files))])
     text += " ".join(OPTIONS)
     return os.path.join(CACHE, hashlib.sha256(text.replace(build, "").replace(tree.root, "").encode()).hexdigest())
 
@@ -97,7 +98,7 @@ def tidy(tree, build, path, remembered):
     """The findings, or None if the time is up. `remembered` is the file to create if there are none, or None."""
     if time.monotonic() > DEADLINE:
         return None
-    command = ["clang-tidy", "-p", build, "--quiet", *OPTIONS, path]
+    command = [TIDY, "-p", build, "--quiet", *OPTIONS, path]
     run = subprocess.run(command, cwd=tree.root, check=False, capture_output=True, text=True)
     if run.returncode != 0:
         errors = [line for line in run.stdout.splitlines() if ": error: " in line]
@@ -112,8 +113,8 @@ def tidy(tree, build, path, remembered):
 
 
 def main():
-    if not shutil.which("clang-tidy"):
-        lint.skip("clang-tidy is not installed")
+    if not shutil.which(TIDY):
+        lint.skip(f"{TIDY} is not installed")
     tree = lint.Tree()
     build = os.path.abspath(os.environ.get("TF_LINT_BUILD", os.path.join(tree.root, "build", "clang-release")))
     if not os.path.exists(os.path.join(build, "compile_commands.json")):
@@ -135,7 +136,7 @@ def main():
     if left:
         print(f"the time is up; {left} sources are left for the next run")
     if tree.findings:
-        print(f"(with its reasons: clang-tidy -p {build} FILE)")
+        print(f"(with its reasons: {TIDY} -p {build} FILE)")
     tree.end()
 
 

@@ -154,7 +154,7 @@ static int refused_option(int fd, int level, int option, const void *value, sock
 
 static int refused_thread(pthread_t *out, const pthread_attr_t *attributes, void *(*run)(void *), void *argument)
 {
-    __typeof__(pthread_create) *create = __extension__(__typeof__(create)) dlsym(RTLD_NEXT, "pthread_create");
+    typeof(pthread_create) *create = __extension__(typeof(create)) dlsym(RTLD_NEXT, "pthread_create");
     return control->thread_error != 0 ? (int)control->thread_error : create(out, attributes, run, argument);
 }
 
@@ -212,21 +212,21 @@ static FILE *imitated_open(const char *path, const char *mode)
     if (control->boot != 0 && strcmp(path, "/proc/uptime") == 0) {
         return uptime_file();
     }
-    __typeof__(fopen) *real = __extension__(__typeof__(real)) dlsym(RTLD_NEXT, "fopen64");
+    typeof(fopen) *real = __extension__(typeof(real)) dlsym(RTLD_NEXT, "fopen64");
     return real(path, mode);
 }
 #endif
 
-__attribute__((alias("imitated_access"), visibility("default"))) __typeof__(access) access;
-__attribute__((alias("imitated_adjtimex"), visibility("default"))) __typeof__(adjtimex) adjtimex;
-__attribute__((alias("refused_option"), visibility("default"))) __typeof__(setsockopt) setsockopt;
-__attribute__((alias("refused_thread"), visibility("default"))) __typeof__(pthread_create) pthread_create;
-__attribute__((alias("counted_sync"), visibility("default"))) __typeof__(fsync) fsync;
-__attribute__((alias("held_sync"), visibility("default"))) __typeof__(fdatasync) fdatasync;
-__attribute__((alias("moved_clock"), visibility("default"))) __typeof__(clock_gettime) clock_gettime;
+__attribute__((alias("imitated_access"), visibility("default"))) typeof(access) access;
+__attribute__((alias("imitated_adjtimex"), visibility("default"))) typeof(adjtimex) adjtimex;
+__attribute__((alias("refused_option"), visibility("default"))) typeof(setsockopt) setsockopt;
+__attribute__((alias("refused_thread"), visibility("default"))) typeof(pthread_create) pthread_create;
+__attribute__((alias("counted_sync"), visibility("default"))) typeof(fsync) fsync;
+__attribute__((alias("held_sync"), visibility("default"))) typeof(fdatasync) fdatasync;
+__attribute__((alias("moved_clock"), visibility("default"))) typeof(clock_gettime) clock_gettime;
 #ifdef __GLIBC__
-__attribute__((alias("held_read"), visibility("default"))) __typeof__(pread64) pread64;
-__attribute__((alias("imitated_open"), visibility("default"))) __typeof__(fopen64) fopen64;
+__attribute__((alias("held_read"), visibility("default"))) typeof(pread64) pread64;
+__attribute__((alias("imitated_open"), visibility("default"))) typeof(fopen64) fopen64;
 #else
-__attribute__((alias("held_read"), visibility("default"))) __typeof__(pread) pread;
+__attribute__((alias("held_read"), visibility("default"))) typeof(pread) pread;
 #endif

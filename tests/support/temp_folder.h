@@ -2,7 +2,6 @@
 #ifndef TF_TESTS_SUPPORT_TEMP_FOLDER_H
 #define TF_TESTS_SUPPORT_TEMP_FOLDER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>

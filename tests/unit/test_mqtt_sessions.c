@@ -162,7 +162,7 @@ static uint8_t matching(uint8_t filters, size_t topic)
 {
     for (size_t i = 0; i < SHARED; i++) {
         if (!tf_mqtt_filter_matches(tf_slice_str(filter_texts[i]), tf_slice_str(topics[topic]))) {
-            filters &= (uint8_t) ~(1u << i);
+            filters &= (uint8_t)~(1u << i);
         }
     }
     return filters;

@@ -47,9 +47,9 @@ static void on_log(void *user, tf_log_level level, const char *line)
 
 static void on_step(void *ctx, tf_daemon *relay, tf_daemon_step step)
 {
-    static const char letters[] = {
-        [TF_DAEMON_OPENING_STORE] = 's', [TF_DAEMON_NODE_CREATED] = 'n',  [TF_DAEMON_RELOADING] = 'r',
-        [TF_DAEMON_RELOADED] = '+',      [TF_DAEMON_RELOAD_FAILED] = '-', [TF_DAEMON_FREEING_NODE] = 'f'};
+    static const char letters[] = {[TF_DAEMON_OPENING_STORE] = 's', [TF_DAEMON_NODE_CREATED] = 'n',
+                                   [TF_DAEMON_RELOADING] = 'r',     [TF_DAEMON_RELOADED] = '+',
+                                   [TF_DAEMON_RELOAD_FAILED] = '-', [TF_DAEMON_FREEING_NODE] = 'f'};
     machine *m = ctx;
     ck_assert((tf_daemon_node(relay) == NULL) == (step == TF_DAEMON_OPENING_STORE));
     m->steps[strlen(m->steps)] = letters[step];

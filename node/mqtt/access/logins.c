@@ -17,7 +17,7 @@
 #define TOKEN_COST 200u /* of a signature with a public key */
 #define GUEST_NAME_LEN 32u
 
-_Static_assert(TF_MQTT_USER_MAX <= TF_ANY_USER_NAME_MAX, "every user has an id");
+static_assert(TF_MQTT_USER_MAX <= TF_ANY_USER_NAME_MAX, "every user has an id");
 
 static const char wrong_password[] = "unknown user or wrong password";
 static const char no_listener[] = "its listener was removed";
@@ -236,7 +236,7 @@ static const char *admit_guest(tf_mqtt_login *login, const policy *own)
         return "out of memory";
     }
     for (size_t i = 0; i < sizeof(name); i++) {
-        name[i] = (uint8_t) "0123456789abcdef"[(digest[i / 2] >> (i % 2 * 4)) & 0xf];
+        name[i] = (uint8_t)"0123456789abcdef"[(digest[i / 2] >> (i % 2 * 4)) & 0xf];
     }
     return tf_login_admit(&login->user, logins->users, true, tf_slice_of(name, sizeof(name)));
 }

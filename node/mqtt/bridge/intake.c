@@ -82,7 +82,7 @@ bool tf_mqtt_intake_next_ack(tf_mqtt_intake *intake, tf_mqtt_packet *out)
 void tf_mqtt_intake_release(tf_mqtt_intake *intake, uint16_t id)
 {
     intake->unreleased -= is_unreleased(intake, id);
-    intake->unreleased_ids[id / 8] &= (uint8_t) ~(1u << (id % 8));
+    intake->unreleased_ids[id / 8] &= (uint8_t)~(1u << (id % 8));
 }
 
 void tf_mqtt_intake_disconnect(tf_mqtt_intake *intake)

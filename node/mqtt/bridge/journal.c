@@ -9,7 +9,7 @@
 
 #define ENTRY_LEN 13u
 
-_Static_assert(TF_MQTT_EXCHANGES_SAVED <= TF_ROW_VALUE_MAX / ENTRY_LEN, "one row holds them");
+static_assert(TF_MQTT_EXCHANGES_SAVED <= TF_ROW_VALUE_MAX / ENTRY_LEN, "one row holds them");
 
 typedef enum request_kind { READ, REPLACE } request_kind;
 

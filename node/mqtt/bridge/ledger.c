@@ -19,7 +19,7 @@
 
 #define RETAINED_MAX 100000u
 #define FILTERS_SIZE(count) (10 + (size_t)(count) * (2 + TF_MQTT_BRIDGE_FILTER_MAX))
-#define RETAINED_SIZE(count) ((size_t)(count)*16)
+#define RETAINED_SIZE(count) ((size_t)(count) * 16)
 #define END_OF_ANCHORS_SIZE 34u
 #define RULES_SIZE (END_OF_ANCHORS_SIZE + (2 + sizeof(tf_mqtt_bridge_rule)) * 2 * TF_BRIDGE_RULES_MAX)
 #define FILE_SIZE(filters, retained, anchors)                                                                          \
@@ -29,7 +29,7 @@
 #define END_OF_RETAINED 0u
 #define REPLAYS_WITHIN (5 * TF_SECOND) /* of each other; a later one is stored again, which does no harm */
 
-_Static_assert(TF_BRIDGE_RULES_MAX <= 64, "each push rule has a bit");
+static_assert(TF_BRIDGE_RULES_MAX <= 64, "each push rule has a bit");
 
 struct tf_mqtt_ledger {
     const tf_mqtt_bridge_context *context;

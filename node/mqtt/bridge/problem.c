@@ -4,7 +4,7 @@
 
 #include "node/rpc/bridge_report.h"
 
-_Static_assert(TF_WHY_MAX == TF_BRIDGE_REASON_MAX + 1, "a reason has the size of a why");
+static_assert(TF_WHY_MAX == TF_BRIDGE_REASON_MAX + 1, "a reason has the size of a why");
 
 void tf_mqtt_problem_set(tf_mqtt_problem *problem, const tf_mqtt_bridge_context *context, const char *source,
                          tf_slice code, const char *reason)

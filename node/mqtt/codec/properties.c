@@ -91,8 +91,8 @@ static const char failure_texts[][40] = {
     "subscription identifiers not supported",
     "wildcard subscriptions not supported",
 };
-_Static_assert(sizeof(failure_texts) / sizeof(failure_texts[0]) == TF_MQTT_WILDCARDS_UNSUPPORTED - 0x80 + 1,
-               "a text for each failure");
+static_assert(sizeof(failure_texts) / sizeof(failure_texts[0]) == TF_MQTT_WILDCARDS_UNSUPPORTED - 0x80 + 1,
+              "a text for each failure");
 
 const char *tf_mqtt_reason_text(uint8_t reason)
 {

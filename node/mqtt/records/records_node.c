@@ -7,7 +7,7 @@
 #include "node/runtime/inspect.h"
 #include "node/runtime/own_keys.h"
 
-_Static_assert(TF_MQTT_DIGEST_LEN == SHA256_DIGEST_LENGTH, "the digest is SHA-256");
+static_assert(TF_MQTT_DIGEST_LEN == SHA256_DIGEST_LENGTH, "the digest is SHA-256");
 
 struct tf_mqtt_records_node {
     const tf_mem *mem;

@@ -5,13 +5,12 @@
 #define PARTS_MAX 4096u
 #define ID_MAX (2u + TF_MQTT_SHORT_KEY_MAX)
 
-_Static_assert(TF_MQTT_RECORD_KINDS <= ROW_PART && ROW_RELAY < TF_ROW_KINDS, "each kind of record is a kind of row");
-_Static_assert(TF_MQTT_RECORD_KEY_MAX + TF_MQTT_RECORD_VALUE_MAX + 4 <= (size_t)PARTS_MAX * TF_MQTT_PIECE_MAX,
-               "the parts hold any record");
-_Static_assert(TF_MQTT_PIECE_MAX + 10u <= TF_ROW_VALUE_MAX, "a row holds a piece");
-_Static_assert(TF_MQTT_REQUEST_HEADER_LEN + TF_MQTT_CHANGE_OVERHEAD + ID_MAX + TF_MQTT_PIECE_MAX <=
-                   TF_TABLE_REQUEST_MAX,
-               "a request holds any change");
+static_assert(TF_MQTT_RECORD_KINDS <= ROW_PART && ROW_RELAY < TF_ROW_KINDS, "each kind of record is a kind of row");
+static_assert(TF_MQTT_RECORD_KEY_MAX + TF_MQTT_RECORD_VALUE_MAX + 4 <= (size_t)PARTS_MAX * TF_MQTT_PIECE_MAX,
+              "the parts hold any record");
+static_assert(TF_MQTT_PIECE_MAX + 10u <= TF_ROW_VALUE_MAX, "a row holds a piece");
+static_assert(TF_MQTT_REQUEST_HEADER_LEN + TF_MQTT_CHANGE_OVERHEAD + ID_MAX + TF_MQTT_PIECE_MAX <= TF_TABLE_REQUEST_MAX,
+              "a request holds any change");
 
 enum { PUT = 1, REMOVE, PART };
 enum { SHORT_KEY, LONG_KEY };

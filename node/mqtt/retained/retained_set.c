@@ -155,9 +155,9 @@ void tf_mqtt_retained_set_free(tf_mqtt_retained_set *set)
 
 /* -- messages and their room --------------------------------------------------------------------------------------- */
 
-_Static_assert(TF_CHANNEL_NAME_MAX <= UINT8_MAX, "a packed message holds the length of a channel's name");
+static_assert(TF_CHANNEL_NAME_MAX <= UINT8_MAX, "a packed message holds the length of a channel's name");
 
-_Static_assert(TF_META_MAX <= UINT16_MAX, "a packed message holds the length of its metadata");
+static_assert(TF_META_MAX <= UINT16_MAX, "a packed message holds the length of its metadata");
 
 /* Writes the start that the metadata has if its first member is the topic, without escapes. */
 static void write_meta_start(tf_writer *w, const tf_mqtt_kept *kept, size_t prefix_len)

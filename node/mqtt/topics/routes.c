@@ -9,7 +9,7 @@
 
 #define PEER_MARK_LEN (sizeof("{peer}") - 1)
 
-_Static_assert(TF_PEER_NAME_MAX <= TF_NODE_ID_TEXT_LEN, "a name fits where a node id does");
+static_assert(TF_PEER_NAME_MAX <= TF_NODE_ID_TEXT_LEN, "a name fits where a node id does");
 
 typedef struct channel_name {
     size_t len;

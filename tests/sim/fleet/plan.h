@@ -90,9 +90,9 @@ typedef enum circumstance { CIRCUMSTANCES(AS_ENUM) CIRCUMSTANCE_COUNT } circumst
 
 /* A set of them. */
 typedef uint64_t circumstances;
-_Static_assert(CIRCUMSTANCE_COUNT <= 64, "a set is one word");
+static_assert(CIRCUMSTANCE_COUNT <= 64, "a set is one word");
 #define BIT(circumstance) (UINT64_C(1) << (circumstance))
-#define HAS(set, circumstance) (((set)&BIT(circumstance)) != 0)
+#define HAS(set, circumstance) (((set) & BIT(circumstance)) != 0)
 #define OF_ONE_VEHICLE (BIT(RESTORE) - 1)
 #define ANY_INCIDENT (BIT(INCIDENT_COUNT) - 1)
 #define POOR_LINKS (BIT(NARROW) | BIT(CELLULAR) | BIT(SATELLITE))

@@ -34,7 +34,7 @@ typedef struct world {
 
 static const char *const names[CHANNELS] = {"car/0", "car/1", "car/2"};
 
-static _Noreturn void failed(void *ctx, const char *what)
+[[noreturn]] static void failed(void *ctx, const char *what)
 {
     const world *w = ctx;
     (void)fprintf(stderr, "seed %" PRIu64 " at %" PRIu64 " us: %s\n", w->seed, cluster_now(w->cluster), what);

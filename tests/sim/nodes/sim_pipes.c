@@ -33,7 +33,7 @@ typedef struct world {
     bool lost; /* a session */
 } world;
 
-static _Noreturn void failed(void *ctx, const char *what)
+[[noreturn]] static void failed(void *ctx, const char *what)
 {
     (void)fprintf(stderr, "seed %" PRIu64 ": %s\n", ((world *)ctx)->seed, what);
     abort();
