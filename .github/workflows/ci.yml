@@ -26,4 +26,5 @@ jobs:
         with:
           fetch-depth: 0 # the compatibility tests build release 0.8
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs GCC, CMake and Node.js with it
       - run: .ci/run

@@ -103,6 +103,7 @@ static bool covers_for_peers(const char *outer, const char *inner)
 {
     char text[SAMPLES * TF_CHANNEL_NAME_MAX] = "";
     const size_t at = tf_rule_pattern_find_peer(tf_slice_str(outer));
+    /* NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): every section has a pattern */
     bool all = has_peer(outer) && strcmp(inner, "*") != 0;
     for (size_t width = 0; all && width < SAMPLES; width++) {
         const tf_slice sample = sample_of(inner, width, text);

@@ -68,7 +68,7 @@ void tf_clock_lag_tick(tf_clock_lag *lag, int64_t steady_ms)
     }
     tf_lag_span *span = &lag->spans[lag->count - 1];
     const int64_t reading_ms = steady_ms + span->skew_ms;
-    if (span->ms != 0 && reading_ms + 2 * TF_CLOCK_STEP_MS >= span->below_ms) {
+    if (span->ms != 0 && reading_ms + 2 * (int64_t)TF_CLOCK_STEP_MS >= span->below_ms) {
         extend(lag, span, reading_ms + smaller(magnitude(span->ms) / 2, REACH_MOST_MS));
     }
 }

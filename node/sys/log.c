@@ -501,6 +501,7 @@ bool tf_log_is_journal(int fd)
     uintmax_t device = 0;
     uintmax_t inode = 0;
     struct stat status;
+    /* NOLINTNEXTLINE(bugprone-unchecked-string-to-number-conversion): an overflow matches no file */
     return stream != NULL && sscanf(stream, "%" SCNuMAX ":%" SCNuMAX, &device, &inode) == 2 &&
            fstat(fd, &status) == 0 && device == (uintmax_t)status.st_dev && inode == (uintmax_t)status.st_ino;
 }
@@ -557,7 +558,8 @@ void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_l
     }
 }
 
-void tf_log_write_unlimited(tf_log *log, tf_log_level level, const char *event, const tf_log_field *fields, size_t count)
+void tf_log_write_unlimited(tf_log *log, tf_log_level level, const char *event, const tf_log_field *fields,
+                            size_t count)
 {
     if (log != NULL && level <= log->config.level) {
         write_and_copy(log, level, event, NULL, fields, count);

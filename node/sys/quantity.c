@@ -1,6 +1,7 @@
 #include "node/sys/quantity.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <strings.h>
 
@@ -72,15 +73,15 @@ static bool add_term(uint64_t *total, tf_slice whole, tf_slice fraction, uint64_
     uint64_t value = 0;
     uint64_t part = 0;
     for (size_t i = 0; i < whole.len; i++) {
-        if (__builtin_mul_overflow(value, 10u, &value) || __builtin_add_overflow(value, whole.data[i] - '0', &value)) {
+        if (ckd_mul(&value, value, 10u) || ckd_add(&value, value, whole.data[i] - '0')) {
             return false;
         }
     }
     for (size_t i = fraction.len; i > 0; i--) {
         part = (part + (uint64_t)(fraction.data[i - 1] - '0') * factor) / 10;
     }
-    return !__builtin_mul_overflow(value, factor, &value) && !__builtin_add_overflow(*total, value, total) &&
-           !__builtin_add_overflow(*total, part - part % step, total);
+    return !ckd_mul(&value, value, factor) && !ckd_add(total, *total, value) &&
+           !ckd_add(total, *total, part - part % step);
 }
 
 /* Only a duration may have several terms, in descending units. */

@@ -189,7 +189,7 @@ static FILE *uptime_file(void)
     struct timespec now = {.tv_sec = (time_t)control->uptime_s};
     if (control->uptime_s == 0) {
         (void)syscall(SYS_clock_gettime, CLOCK_BOOTTIME, &now);
-        now.tv_sec += 400 * 24 * 3600;
+        now.tv_sec += (time_t)400 * 24 * 3600;
     }
     FILE *file = fmemopen(NULL, 32, "w+");
     if (file == NULL || fprintf(file, "%lld.%02ld\n", (long long)now.tv_sec, now.tv_nsec / 10000000) < 0 ||

@@ -165,8 +165,6 @@ bool tf_mqtt_properties_next(tf_slice *rest, tf_mqtt_property *out)
     uint8_t id = tf_rd_u8(&r);
     *out = (tf_mqtt_property){.id = (tf_mqtt_property_id)id};
     switch (id < PROPERTY_IDS ? rules[id].kind : UNKNOWN) {
-    case UNKNOWN:
-        return false;
     case FLAG:
         out->number = tf_rd_u8(&r);
         break;
@@ -187,6 +185,8 @@ bool tf_mqtt_properties_next(tf_slice *rest, tf_mqtt_property *out)
     case BINARY:
         out->value = tf_mqtt_rd_binary(&r);
         break;
+    default:
+        return false;
     }
     if (tf_rd_ok(&r)) {
         *rest = tf_rd_bytes(&r, tf_rd_left(&r));

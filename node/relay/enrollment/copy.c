@@ -118,13 +118,17 @@ static bool add_state(struct evbuffer *out, const tf_copy_state *state)
 static bool read_entry(FILE *file, uint8_t room[ENTRY_MAX], tf_slice *key, tf_slice *value)
 {
     tf_reader r;
-    tf_rd_init(&r, tf_slice_of(room, fread(room, 1, HEAD_LEN, file)));
-    const size_t key_len = tf_rd_u8(&r);
-    const size_t value_len = tf_rd_u16(&r);
-    if (!tf_rd_ok(&r) || key_len == 0 || value_len > TF_ROW_VALUE_MAX) {
+    if (fread(room, HEAD_LEN, 1, file) != 1) {
         return false;
     }
-    tf_rd_init(&r, tf_slice_of(room + HEAD_LEN, fread(room + HEAD_LEN, 1, key_len + value_len + CHECK_LEN, file)));
+    tf_rd_init(&r, tf_slice_of(room, HEAD_LEN));
+    const size_t key_len = tf_rd_u8(&r);
+    const size_t value_len = tf_rd_u16(&r);
+    const size_t rest_len = key_len + value_len + CHECK_LEN;
+    if (key_len == 0 || value_len > TF_ROW_VALUE_MAX || fread(room + HEAD_LEN, rest_len, 1, file) != 1) {
+        return false;
+    }
+    tf_rd_init(&r, tf_slice_of(room + HEAD_LEN, rest_len));
     *key = tf_rd_bytes(&r, key_len);
     *value = tf_rd_bytes(&r, value_len);
     const uint32_t check = tf_rd_u32(&r);

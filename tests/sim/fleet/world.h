@@ -51,6 +51,6 @@ void world_remove_tree(const char *path);
 __attribute__((returns_nonnull)) void *world_alloc(size_t size);
 /* Prints a line in a verbose run. */
 __attribute__((format(printf, 1, 2))) void world_log(const char *format, ...);
-__attribute__((format(printf, 1, 2))) _Noreturn void world_fail(const char *format, ...);
+[[noreturn]] __attribute__((format(printf, 1, 2))) void world_fail(const char *format, ...);
 
 #endif
