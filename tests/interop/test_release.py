@@ -24,6 +24,8 @@ DIST = Path(os.environ.get("TF_OUT", ROOT / "build"), "dist").resolve()
 EMULATORS: dict[str, list[str]] = {"amd64": [], "arm64": ["qemu-aarch64"], "armhf": ["qemu-arm"]}
 TRIPLETS = {"amd64": "x86_64-linux-gnu", "arm64": "aarch64-linux-gnu", "armhf": "arm-linux-gnueabihf"}
 WHEEL_MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "armhf": "armv7l"}
+# The tutorial's first rule ends the rights of local programs that are not owners; see without_owners().
+LOCAL_RIGHTS = '[channel "up/*"]\nread = any\nwrite = any\n[channel "door"]\nwrite = any'
 # Python's own OpenSSL and SQLite must work before and after twofold has used its copies.
 OWN_LIBRARIES = """import sqlite3, ssl
 ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="depot.example")
@@ -64,6 +66,11 @@ def provide(host: Machine, name: str, command: list[str]) -> Machine:
     path.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
     path.chmod(0o755)
     return host
+
+
+def without_owners(text: str) -> str:
+    """qemu-user has no sock_diag, so an emulated relay cannot identify its owners."""
+    return re.sub(r"(accept(?: =)?) owner", r"\1 local", text)
 
 
 def check_readme_in_python(host: Machine, twofold: list[str], python: list[str]) -> None:
@@ -173,7 +180,8 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
     ticket, relays = depot.run(manual.block("--uses 100")).strip(), []
 
     def enroll(name: str) -> None:
-        vehicles[name].save("vehicle.conf", vehicles[name].run("twofold example vehicle").replace("TICKET", ticket))
+        example = without_owners(vehicles[name].run("twofold example vehicle"))
+        vehicles[name].save("vehicle.conf", example.replace("TICKET", ticket))
         relays.append(vehicles[name].keep_running(manual.block("relay -c vehicle.conf")))
         # The emulator translates the code of the first handshake, and meanwhile the relay answers nobody.
         relays[-1].err.wait_for("route=datagram verdict=up")
@@ -181,7 +189,8 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
 
     enroll("car7")
     follow(["Read data and send commands", "Send settings and files", "Log in to a vehicle", "Call a vehicle",
-            "Watch the fleet"], depot, vehicles["car7"], skip=("rsync --partial", "large_file.py"))
+            "Watch the fleet"], depot, vehicles["car7"], skip=("rsync --partial", "large_file.py"),
+           values={'[channel "door"]': LOCAL_RIGHTS})
     enroll("car8")
     readers = [depot.start(f"exec twofold sub depot cars/{name}/count --from first --wait-for-channel")
                for name in vehicles]
@@ -230,12 +239,13 @@ def test_armhf_works_after_2038(world: lib.World) -> None:
     now = datetime.datetime.now(datetime.timezone.utc)
     machine.control(world).stepped_s = int((datetime.datetime(2045, 6, 1, tzinfo=now.tzinfo) - now).total_seconds())
     host = provide(Machine(world, "server"), "twofold", program)  # qemu reads the stepped clock for the program
-    (relay,) = follow(["Send a message"], host)
-    follow(["How it works"], host, skip=("drop.py",))
+    values = {text: without_owners(text) for text in ("accept owner", "accept = owner")}
+    (relay,) = follow(["Send a message"], host, values=values)
+    follow(["How it works"], host, skip=("drop.py",), values=values)
     assert "time=2045-0" in relay.err.text()
     relay.kill()
     host.run("find . -exec touch -h -d 2045-06-01 {} +")
-    host.keep_running(manual.block("--accept owner"))
+    host.keep_running(without_owners(manual.block("--accept owner")))
     host.run("twofold pub local news --expires 1h later")
     assert host.run("twofold sub local news --from 2040-01-01 -n 2") == "hello\nlater\n"
     times = [json.loads(line)["timestamp"] for line in host.run("twofold cat local news --json").splitlines()]
