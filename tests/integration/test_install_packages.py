@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 
 import lib
+import manual
 from releases import ROOT
 
 TOOLS = "deb-systemd-helper deb-systemd-invoke invoke-rc.d pg_createcluster service systemctl update-rc.d".split()
@@ -145,6 +146,22 @@ def test_other_systems_get_the_list_and_no_error(world):
     assert "usage" in install("--help").ends(1)[1]
     write(Path(world.path("bin/dpkg")), "#!/bin/sh\necho amd64\n")  # Fedora and Alpine offer it as a tool
     assert install("cmake").succeeds().endswith(b": cmake\n")
+
+
+def test_toolchain_is_installed_only_where_a_tool_is_too_old(world):
+    def install(cmake):
+        for tool, version in ("gcc", "gcc (GCC) 16.1.0"), ("cmake", f"cmake version {cmake}"), ("node", "v27.0.0"):
+            write(Path(world.path("bin"), tool), f"#!/bin/sh\necho '{version}'\n")
+        env = dict(world.env, HOME=world.path("home"), PATH=world.path("bin") + ":/usr/bin:/bin")
+        lib.Program(["bash", "-ec", manual.block("install-toolchain")], env=env, cwd=ROOT).ends(0)
+
+    write(Path(world.path("bin/micromamba")), f'#!/bin/sh\necho "$@" >>{world.path("calls")}\n')
+    install("4.10.1")
+    assert not os.path.exists(world.path("calls"))
+    install("3.25.1")
+    calls = Path(world.path("calls")).read_text("utf-8").splitlines()
+    assert len(calls) == 1 and calls[0].endswith("--channel conda-forge cmake=4.4"), calls
+    assert os.readlink(world.path("home/.local/bin/cmake")).endswith("twofold-toolchain/cmake/bin/cmake")
 
 
 lib.main(globals())
