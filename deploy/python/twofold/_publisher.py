@@ -208,9 +208,10 @@ class Publisher:
         if self._has_spool:
             return
         cookie = tf.event_number(event, b"cookie")
-        self._unacked.discard(cookie)
         if request := self._engine.requests.get(cookie):
             self._engine.finish(request, read_ack(event, isinstance(request, Publish) and request.has_receipt))
+        else:
+            self._unacked.discard(cookie)
 
     def _refused(self, event: int) -> None:
         code, text = tf.event_reason(event)
