@@ -7,13 +7,14 @@
 #include "proto/types.h"
 
 typedef struct tf_dating {
-    int64_t skew_ms; /* the wall clock minus the monotonic one */
-    bool is_known;   /* false: there is no expiry, or it was computed in an earlier boot */
+    int64_t skew_ms;   /* the wall clock minus the monotonic one */
+    bool is_known;     /* false: there is no expiry, or it was computed in an earlier boot, */
+    int64_t behind_ms; /* when the wall clock was last seen to be so far behind the relay's */
 } tf_dating;
 
 static inline tf_dating tf_dating_at(tf_time now, int64_t wall_ms)
 {
-    return (tf_dating){wall_ms - (int64_t)(now / TF_MS), true};
+    return (tf_dating){.skew_ms = wall_ms - (int64_t)(now / TF_MS), .is_known = true};
 }
 
 /* When the expiry is reached on the monotonic clock. 0: never. */

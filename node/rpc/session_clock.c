@@ -34,7 +34,7 @@ int64_t tf_session_clock_ahead(const tf_session_clock *clock, tf_dating wall)
 int64_t tf_session_clock_export(const tf_session_clock *clock, tf_dating present, tf_dating dating, int64_t expires_ms)
 {
     const int64_t ahead_ms = tf_session_clock_ahead(clock, dating.is_known ? dating : present);
-    return tf_expiry_shift(expires_ms, dating.is_known || ahead_ms < 0 ? ahead_ms : 0);
+    return tf_expiry_shift(expires_ms, dating.is_known || ahead_ms < dating.behind_ms ? ahead_ms : dating.behind_ms);
 }
 
 int64_t tf_session_clock_import(const tf_session_clock *clock, tf_dating present, int64_t expires_ms)

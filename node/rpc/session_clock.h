@@ -19,8 +19,8 @@ int64_t tf_session_clock_read(const tf_session_clock *clock, tf_time now);
 
 /* How far it is ahead of a wall clock that is set so. 0 if the bounds allow that the two agree. */
 int64_t tf_session_clock_ahead(const tf_session_clock *clock, tf_dating wall);
-/* Converts an expiry to the session's clock. If its dating is unknown, either end's clock may have been right, and the
- * earlier result counts. */
+/* Converts an expiry to the session's clock. If its dating is unknown, the wall clock may have been as far behind as it
+ * was before or as it is now, and the earlier result counts. */
 int64_t tf_session_clock_export(const tf_session_clock *clock, tf_dating present, tf_dating dating, int64_t expires_ms);
 /* Converts an expiry to the present wall clock. */
 int64_t tf_session_clock_import(const tf_session_clock *clock, tf_dating present, int64_t expires_ms);

@@ -325,7 +325,7 @@ void tf_spooler_answered(tf_spooler *spooler, uint64_t number, const tf_node_eve
         spooler->extra = backlog;
     }
     if (event->type == TF_EVENT_ACK && !event->duplicate) {
-        tf_spool_set_last_ack(tf_spooler_out(spooler), event->seq, event->timestamp_ms);
+        tf_spool_set_last_ack(tf_spooler_out(spooler), event->seq, event->timestamp_ms, tf_edge_wall_ms());
     }
 }
 

@@ -115,6 +115,7 @@ static void write_dating(const tf_spool *spool, tf_dating dating, tf_stored *out
         tf_writer w;
         tf_wr_init(&w, out->origin.bytes, sizeof(out->origin.bytes));
         tf_wr_u64(&w, (uint64_t)dating.skew_ms);
+        tf_wr_u64(&w, spool->state.progress.behind_ms);
         out->instance = spool->boot;
     }
 }
@@ -124,9 +125,13 @@ static tf_dating read_dating(const tf_spool *spool, const tf_stored *stored)
     tf_reader r;
     tf_rd_init(&r, tf_slice_of(stored->origin.bytes, sizeof(stored->origin.bytes)));
     const int64_t skew_ms = (int64_t)tf_rd_u64(&r);
+    const uint64_t behind_ms = tf_rd_u64(&r);
     const bool is_of_this_boot = spool->boot != 0 && stored->instance == spool->boot;
     const bool is_valid = skew_ms > -TF_TIME_END_MS && skew_ms < TF_TIME_END_MS;
-    return is_of_this_boot && is_valid ? (tf_dating){skew_ms, true} : (tf_dating){0};
+    if (is_of_this_boot && is_valid) {
+        return (tf_dating){.skew_ms = skew_ms, .is_known = true};
+    }
+    return (tf_dating){.behind_ms = behind_ms < TF_TIME_END_MS ? (int64_t)behind_ms : 0};
 }
 
 /* -- open ---------------------------------------------------------------------------------------------------------- */
@@ -552,8 +557,9 @@ void tf_spool_set_window(tf_spool *spool, uint64_t window)
     spool->window = window;
 }
 
-void tf_spool_set_last_ack(tf_spool *spool, uint64_t seq, int64_t timestamp_ms)
+void tf_spool_set_last_ack(tf_spool *spool, uint64_t seq, int64_t timestamp_ms, int64_t now_ms)
 {
+    spool->state.progress.behind_ms = timestamp_ms > now_ms ? (uint64_t)timestamp_ms - (uint64_t)now_ms : 0;
     spool->state.progress.ack_seq = seq;
     spool->state.progress.ack_ms = timestamp_ms;
 }

@@ -7,8 +7,8 @@
  * most its ack says `duplicate` then.
  *
  * Bytes on disk: a commit log (node/store/log/commit_log.h, one append a message: the LSN is its number, the epoch is 1 if it
- * could be sent at once; with an expiry, the instance names the boot, and the origin begins with the big-endian skew of its
- * dating) and the file of node/spool/spool_state.h. All messages that are not done are in memory, too: both are
+ * could be sent at once; with an expiry, the instance names the boot, and the origin begins with the skew of its dating and the
+ * progress's behind_ms, both big-endian) and the file of node/spool/spool_state.h. All messages that are not done are in memory, too: both are
  * bounded by bytes_max. Calls wait for the disk. One thread. */
 #ifndef TF_NODE_SPOOL_H
 #define TF_NODE_SPOOL_H
@@ -87,7 +87,7 @@ void tf_spool_drop_unsynced(tf_spool *spool);
 /* Hands out at most so many messages beyond those that are done (0: no limit). Only those count as possibly sent. */
 void tf_spool_set_window(tf_spool *spool, uint64_t window);
 /* Keeps the relay's last ack with the progress; see tf_remote_set_last_ack. */
-void tf_spool_set_last_ack(tf_spool *spool, uint64_t seq, int64_t timestamp_ms);
+void tf_spool_set_last_ack(tf_spool *spool, uint64_t seq, int64_t timestamp_ms, int64_t now_ms);
 const tf_spool_progress *tf_spool_get_progress(const tf_spool *spool);
 /* The oldest durable message that was not taken; valid until the next call. TF_ERR_CLOSED: none. TF_ERR_IO, FULL, NOMEM:
  * it could not be noted that it is sent: do not send it, ask again later. */

@@ -98,6 +98,7 @@ static void progress_write(uint8_t block[BLOCK], uint64_t serial, const tf_spool
     tf_wr_u64(&w, progress->ack_seq);
     tf_wr_u64(&w, (uint64_t)progress->ack_ms);
     tf_wr_u64(&w, progress->spooled);
+    tf_wr_u64(&w, progress->behind_ms);
     seal(block);
 }
 
@@ -114,6 +115,7 @@ static bool progress_read(const uint8_t block[BLOCK], size_t place, uint64_t *se
     out->ack_seq = tf_rd_u64(&r);
     out->ack_ms = (int64_t)tf_rd_u64(&r);
     out->spooled = tf_rd_u64(&r);
+    out->behind_ms = tf_rd_u64(&r);
     return is_sealed(block) && *serial % 2 == place % 2 && *serial < INT64_MAX && out->answered < TF_LOG_LSN_MAX;
 }
 
@@ -294,6 +296,7 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
         state->relay_count = 0;
         state->progress.ack_seq = 0;
         state->progress.ack_ms = 0;
+        state->progress.behind_ms = 0;
         err = state->has_progress ? tf_spool_state_keep(state, true) : TF_OK;
     }
     state->identity = owner->identity;

@@ -3,7 +3,8 @@
  * Three blocks of 4096 bytes, big-endian. The first holds the owner: "TFSPOOL\n", version u32, identity and relay (32 bytes
  * each), length of the channel's name u8, the name. Its second 512 bytes may list equivalent relays, with a checksum of
  * their own: count u8, 32 bytes each. The other two blocks take turns: serial u64, answered u64, sent_to u64,
- * sent_ms u64, ack_seq u64, ack_ms u64, spooled u64, zeros. Releases 0.1 and 0.2 wrote spooled as 0.
+ * sent_ms u64, ack_seq u64, ack_ms u64, spooled u64, behind_ms u64, zeros. Releases 0.1 and 0.2 wrote spooled as 0, and
+ * those up to 0.8 behind_ms.
  * At byte 504 of each block stands the XXH3 (64 bits) of the 504 bytes before it. The valid one with the higher
  * serial counts. A block that was synced is not written again before the other one was synced, so a torn write costs
  * nothing that was promised; writes that were not synced survive the end of the process, but not of the machine.
@@ -41,7 +42,8 @@ typedef struct tf_spool_progress {
     int64_t sent_ms;   /* but none that is not answered before this time; milliseconds since 1970 */
     uint64_t ack_seq;  /* seq and timestamp of the relay's last ack of a new message; 0: unknown */
     int64_t ack_ms;
-    uint64_t spooled; /* the log has synced this message; it may have later ones */
+    uint64_t spooled;   /* the log has synced this message; it may have later ones */
+    uint64_t behind_ms; /* this machine's clock was at least so far behind ack_ms */
 } tf_spool_progress;
 
 typedef struct tf_spool_state {

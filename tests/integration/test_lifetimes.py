@@ -172,6 +172,22 @@ def test_spool_of_an_earlier_boot_expires_by_the_later_of_the_two_clocks(world: 
         sender.clock.passed_s = 0
 
 
+def test_spool_of_an_earlier_boot_allows_for_a_clock_that_was_known_to_be_behind(world: lib.World) -> None:
+    host, sender = Machine(world, "host"), Machine(world, "sender")
+    relay = host.relay()
+    for after_boot in -DAY, -2 * DAY:  # with and without a clock battery
+        sender.clock.stepped_s, before = -DAY, time.time()
+        sender.client("pub", relay, "c", "acked", "--spool", "spool").succeeds()
+        machine.stop(relay)
+        spool(sender, relay, "m")
+        after = time.time()
+        sender.clock.boot += 1
+        sender.clock.stepped_s = after_boot
+        relay = host.relay(listen=relay.address)
+        send_spool(sender, relay)
+        assert before - 2 <= stored(world, relay)[-1]["expires"] / 1000 - LIFETIME <= after + 2
+
+
 def test_mirror_with_a_wrong_clock_forwards_the_lifetime(world: lib.World) -> None:
     home = mirrors.home(world)
     config = mirrors.configure(world, "depot", mirrors.mirroring(world, "car", home.uri))
