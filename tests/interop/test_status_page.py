@@ -219,7 +219,8 @@ def test_only_vehicles_that_need_a_person_are_red_and_alert(world):
     clone.start()
     assert misconfigured.configure(more="[stroe]\n").command("reload").wait() != lib.OK
     page("wait", "#notices [data-state=error]", "a refused configuration: car2. 1 peer has a changed name: car1.")
-    assert page("red").count("up") == 2 and "down" not in page("red")
+    page("wait", "#fleet tr:has-text('car1')", "stalled")  # its pulls are paused
+    assert [text for text in page("red") if text in ("up", "stalled", "down")] == ["stalled", "up"]
     page("screenshots", "needs")
     page("close")
     fleet_life.Vehicle(world, "twin", name="car4", ticket=fleet.first.ticket()).start()
