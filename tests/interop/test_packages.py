@@ -25,7 +25,6 @@ def check_manual(run):
     assert set(re.findall(r"\S+:\d+", run("ss -Hlntu"))) == {"127.0.0.1:7420"}
     run(f"twofold pub {URI} news stranger", lib.REFUSED)
     assert run(manual.block("sudo twofold invite alice")).endswith("\nhello\n")
-    run("cp -p ~/.config/twofold/key alice.key")
     assert run("stat -c '%U %a' /var/lib/twofold /var/lib/twofold/key") == "twofold 700\ntwofold 600\n"
     assert run(f"./pubsub alice.key {URI} library linked") == '1 "linked"\n'
     assert "2 messages" in run("twofold backup -c /etc/twofold/relay.conf backup")
