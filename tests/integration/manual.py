@@ -3,12 +3,15 @@
 A test names a block by its words or its heading, and never by its page. Pass a literal to block() and program()."""
 import collections
 import functools
+import os
 import re
+import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.M | re.S)
 HEADING_OR_FENCE = re.compile(r"^#+ ([^\n]*)|" + FENCE.pattern, re.M | re.S)
+WIFI_AND_LTE = "--uplinks", "wlan0,wwan0", "--modem", "wwan0"  # flags for example()
 
 # output: the `text` block that follows, or None. heading: the nearest one above it. place: "FILE:LINE".
 Block = collections.namedtuple("Block", "kind text output heading page place")
@@ -79,6 +82,8 @@ def program(words):
     return found.text, found.output
 
 
-def example(name):
-    """The file that `twofold example NAME` prints. test_manual.py checks the manual's excerpts against it."""
+def example(name, *flags):
+    """The file that `twofold example NAME FLAGS` prints. test_manual.py checks the manual's excerpts against it."""
+    if flags:
+        return subprocess.check_output([os.environ["TWOFOLD"], "example", name, *flags], encoding="utf-8")
     return read(f"deploy/examples/{name}.conf")

@@ -26,9 +26,8 @@ class Site:
         lab.ip("b", "address", "add", DEPOT, "dev", "lo")
         for name in UPLINKS:
             self.plug(name)
-        self.depot = group_site.Node(self, "depot", "b", manual.example(files + "depot") + DISK)
-        self.depot.config = self.depot.config.replace("depot.example", DEPOT)
-        self.car = group_site.Node(self, "car1", "a", manual.example(files + "vehicle"))
+        self.depot = group_site.Node(self, "depot", "b", manual.example(files + "depot", "--address", DEPOT) + DISK)
+        self.car = group_site.Node(self, "car1", "a", manual.example(files + "vehicle", *manual.WIFI_AND_LTE))
         self.car.config = self.car.config.replace("[store]\n", DISK)
 
     def start(self):

@@ -58,8 +58,8 @@ def test_rights_that_leave_out_the_group_are_named(world):
 
 def test_risks_of_a_fleet_are_named_with_their_remedy(world):
     def example(name):
-        text = manual.example(name).replace("password_file = /etc/twofold/passwords", "anonymous = yes")
-        text = text.replace("10.0.0.1", "127.0.0.1")
+        text = manual.example(name, *(("--modem", "ww*") if "vehicle" in name else ()))
+        text = text.replace("password_file = /etc/twofold/passwords", "anonymous = yes")
         return text.replace("TICKET", ticket).replace("accept = owner", "accept = owner\nname = car7")
 
     world.relay(data="depot")
@@ -67,8 +67,8 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
     for name in "depot", "vehicle", "mqtt-depot", "mqtt-vehicle":
         assert check(world, example(name), OK) == [], name
     limit = "[limits]\nmetered_bytes = 450MB\n"
-    for name in "depot", "vehicle", "mqtt-depot", "mqtt-vehicle":
-        assert check(world, re.sub(r"(?m)^# (?=\[|\w+ = )", "", example(name)), OK) == [], name
+    for name in "vehicle", "mqtt-vehicle":
+        assert check(world, example(name) + limit, OK) == [], name
     assert check(world, example("mqtt-depot").replace("max_age = 3650d", ""), OK) == []
     wider = '[channel "fleet/*"]\nwrite = group:cars\n[channel "mqtt"]'
     rows = [("mqtt-depot", "max_age = 3650d", "max_age = 7d", '"settings"', "max_age = 3650d"),
@@ -79,7 +79,8 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
             ("mqtt-depot", '"fleet/data"]', '"fleet/*"]', '"fleet/*"', "for each listed channel"),
             ("mqtt-depot", '[channel "mqtt"]', wider, '"fleet/*"', "for each listed channel"),
             ("mqtt-depot", "keep_unread = yes\n\n#", "#", '"fleet/data"', "max_bytes also deletes unread"),
-            ("vehicle", "# [limits]", limit + '[channel "up/gps"]\nmax_age = 30d', '"up/gps"', "31 days"),
+            ("vehicle", "# Operators", limit + '[channel "up/gps"]\nmax_age = 30d\nkeep_unread = no\n#',
+             '"up/gps"', "31 days"),
             ("vehicle", "max_bytes = 410MiB", "max_age = 7d", '"maps"', "max_bytes also deletes unread"),
             ("vehicle", "pull = maps", "pull = maps/* files/*", '"files/*"', "max_bytes"),
             ("mqtt-vehicle", "7d\nmax_bytes = 16MiB", "7d", '"cmd"', "max_bytes")]

@@ -181,10 +181,10 @@ def with_service(user, lines):
 
 
 def with_member(user, lines):
-    user.output("twofold example group-relay | sed s/east.example:7420/127.0.0.1:7430/ > east.conf")
+    user.output("twofold example group-relay --address 127.0.0.1:7430 > east.conf")
     with running(user, "twofold relay -c east.conf --data east --listen 127.0.0.1:7430"):
         ticket = user.output("twofold invite --data east --group team").strip()
-        user.output(f"twofold example member | sed 's/TICKET/{ticket}/; /^lan/d' > member.conf")
+        user.output(f"twofold example member --ticket {ticket} > member.conf")
         with running(user, "twofold relay -c member.conf --name ann --listen 127.0.0.1:7420"):
             return lib.until(lambda: user.output(*lines), lambda text: "ann" in text)
 

@@ -26,8 +26,7 @@ SCENARIO = "[scenario]\npatience 5m\n[nodes]\nrelay depot config depot.conf\ncli
 
 def vehicle_file(world, options=OPTIONS, more="", example="vehicle"):
     text = manual.example(example)
-    assert OPTIONS in text
-    return world.write("vehicle.conf", text.replace(OPTIONS, options) + more)
+    return world.write("vehicle.conf", re.sub("options = .*", "options = " + options, text) + more)
 
 
 def new_fleet(world, depot=manual.example("depot"), **machines):
@@ -89,7 +88,7 @@ def test_alarm_takes_lte_and_video_waits_for_wifi(world):
 
 def test_depot_holds_a_channel_for_the_vehicle_on_lte_alone(world):
     car = Machine(vehicle_file(world), groups=["cars"], uplinks=UPLINKS)
-    with new_fleet(world, manual.example("depot") + "metered = no\n", car7=car, car8=car) as lab:
+    with new_fleet(world, car7=car, car8=car) as lab:
         with lab.connect() as office, lab["car7"].connect() as away, lab["car8"].connect() as home:
             lab["car7"].now("uplink wlan0 dead")
             office.publish("cmd/car7", "stop")
@@ -148,7 +147,8 @@ def test_vehicle_with_lte_alone_holds_video(world):
 def test_plan_runs_in_a_file_with_a_uri(world):
     key = world.id("depot")
     peer = f"key = {key}\nuri = twofold://{key}@127.0.0.1:1?"
-    file = world.write("own.conf", manual.example("vehicle").replace("ticket = TICKET\noptions = ", peer) + PLAN)
+    text = manual.example("vehicle", *manual.WIFI_AND_LTE).replace("ticket = TICKET\noptions = ", peer)
+    file = world.write("own.conf", text + PLAN)
     with new_fleet(world, car7=Machine(file, groups="cars"), car8=Machine(file, groups="cars", uplinks=UPLINKS)) as lab:
         assert NOTE in lab.log and status(lab["car8"])["metered"]["limit_bytes"] == 450_000_000
 

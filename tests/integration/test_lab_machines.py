@@ -286,7 +286,7 @@ def test_subclass_keeps_its_own_attributes(world):
 
 
 def test_machine_fails_with_a_file_that_fails_on_a_real_node(world):
-    vehicle = manual.example("vehicle").replace("accept = owner", "")
+    vehicle = manual.example("vehicle", *manual.WIFI_AND_LTE).replace("accept = owner", "")
     mistyped = vehicle.replace("metered=wwan0", "metered=wwan1")
     with_uri = mistyped.replace("ticket = TICKET\noptions = ", "key = ID\nuri = twofold://ID@depot.example?")
     for text, cause in ((mistyped, "wwan1"), (with_uri, "wwan1"), (vehicle + "[mesh]\ndirect = maybe\n", "direct"),
@@ -469,9 +469,8 @@ def test_wifi_test_of_the_manual_finds_each_mistake(world):
     write_wifi_test(world)
     correct = Path(world.path("vehicle.conf")).read_text()
     used_lte = "DID NOT RAISE|< 100_000"
-    mistakes = [("&metered=wwan0", "", used_lte), ("metered = no", "", used_lte),
-                ("metered=wwan0", "metered=wwna0", used_lte + "|Invalid.*metered"),
-                ("wwan0", "wwna0", '(?s)== "smoke".*Timeout'), ("wlan0", "wlna0", '(?s)/video".*Timeout')]
+    mistakes = [("&metered=ww*", "", used_lte), ("metered = no", "", used_lte), ("=ww*", "=wwna0", used_lte),
+                ("=auto", "=wlan0,wwna*", '(?s)== "smoke".*Timeout'), ("=auto", "=wlna0,ww*", '(?s)/video".*Timeout')]
     runs = []
     for n, (right, wrong, _) in enumerate(mistakes):
         world.write(f"{n}.conf", correct.replace(right, wrong))

@@ -64,7 +64,7 @@ def examples(world):
     os.chmod(world.path("passwords"), 0o600)
 
     def fill_in(text):
-        text = text.replace("TICKET", ticket).replace("/etc/twofold/", "").replace("10.0.0.1", "127.0.0.1")
+        text = text.replace("TICKET", ticket).replace("/etc/twofold/", "")
         text = re.sub(r"(?m)^data = .*\n", "", text)
         return text if "\nname = " in text else text + "[node]\nname = a\n"
     return {name: fill_in(manual.example(name)) for name in EXAMPLES}
@@ -85,7 +85,7 @@ def groups_that_the_file_does_not_name_cause_a_warning(world, store):
     depot = start_depot(world, store)
     admit(world, depot, "alice", "--group", "ops")
     for command, words in (
-            (("invite", "--group", "opps"), "group opps, so it gives no rights there; it names ops,cars"),
+            (("invite", "--group", "opps"), "group opps, so it gives no rights there; it names backends,ops,cars"),
             (("invite", "bob", "--group", "staff", "--key", world.id("bob")), "does not name the group staff"),
             (("peer", "set", "alice", "--groups", "a,OPS"), "does not name the groups a,OPS")):
         assert words in depot.admin.command(*command).ends(OK)[1]

@@ -20,9 +20,10 @@ class Node(clients.Server):
     def __init__(self, world, data, example, *options):
         self.world, self.data, self.options = world, data, options
         self.admin, self.port, self.address = admin.Admin(world, data), free_port(), f"127.0.0.1:{free_port()}"
-        text = world.twofold("example", example).succeeds().decode().replace("/etc/twofold", world.folder)
+        uplinks = ("--uplinks", "lo,wwan0", "--modem", "wwan0") if "vehicle" in example else ()
+        text = world.twofold("example", example, *uplinks).succeeds().decode().replace("/etc/twofold", world.folder)
         text = re.sub(r"\S+:1883", f"127.0.0.1:{self.port}", text)
-        self.text = re.sub(r"\S+:7420", self.address, text).replace("wlan0", "lo")
+        self.text = re.sub(r"\S+:7420", self.address, text)
 
     def save(self):
         return self.world.write(os.path.basename(self.data) + ".conf", self.text)

@@ -538,6 +538,7 @@ def check_expiry(site, seconds):
 
 def check_age_of_bridge(site):
     fleet = Example(site, "mqtt-")
+    fleet.car.edit("keep_unread = yes\nmax_age = 7d\nmax_bytes = 256MiB\n", "")  # a channel's own age comes first
     fleet.car.edit("push = up/*", "max_age = 30d\npush = up/*")
     fleet.disconnect_vehicle()
     fleet.readings.send(20, expires=True)

@@ -34,7 +34,7 @@ class Backend:
     def __init__(self, fleet):
         fleet.depot.paho(prepare=lambda client: client.username_pw_set("backend", "pw")).disconnect()  # or skips
         self.world = fleet.world
-        text = manual.block("# backend.py").replace('"10.0.0.1", 1883', f'"127.0.0.1", {fleet.depot.port}')
+        text = manual.block("# backend.py").replace('"127.0.0.1", 1883', f'"127.0.0.1", {fleet.depot.port}')
         text = text.replace('WAL")', 'WAL")\ndb.execute("PRAGMA synchronous = OFF")')  # no test cuts its power
         self.world.write("backend.py", f"import sys\nsys.path = {sys.path!r}\n{text}")
         self.world.env["MQTT_PASSWORD"] = "pw"
@@ -496,7 +496,7 @@ def test_readings_outlast_the_monthly_limit_and_settings_pass_it(world):
 def test_native_reader_learns_the_vehicles_name(world):
     fleet = Fleet(world, None)
     fleet.vehicle("car7").upload("gps", ["here"])
-    os.symlink("depot", world.path("depot-data"))
+    world.env["STATE_DIRECTORY"] = world.path("depot")
     python_package.put_command_on_path(world)
     reader = python_package.start(world, "-c", manual.read("deploy/examples/names.py"))
     reader.out.wait_for("car7 b'here'")

@@ -457,7 +457,7 @@ def rewind_repairs_a_clean_start_and_a_new_identifier(world, server):
 def busy_session_ends_in_order_after_three_rewinds(world, server):
     depot, backend, car = fleet_of(world, server, "max_size = 1GiB\n")
     backend.start()
-    command = manual.block("twofold channel rewind").replace("depot-data", "depot")
+    command = manual.block("twofold channel rewind").replace("rewind", "rewind --data depot")
     part = 2000 if lib.QUICK else 20_000
     for _ in range(3):
         depot.send(car, part)

@@ -12,11 +12,11 @@ import fleet_site
 import lib
 import manual
 
-VEHICLE, DEPOT = manual.example("mqtt-vehicle"), manual.example("mqtt-depot")
+VEHICLE, DEPOT = manual.example("mqtt-vehicle", *manual.WIFI_AND_LTE), manual.example("mqtt-depot")
 CLOUD = manual.block("broker.example")
 BROKER = "user root\nlistener 1883 127.0.0.1\npassword_file {}\nmax_queued_messages 0\n"
 AT_BROKER = "-u", "depot", "-P", "secret"
-AT_DEPOT = "-h", "10.0.0.1", "-u", "backend", "-P", "secret"
+AT_DEPOT = "-u", "backend", "-P", "secret"
 BATCH = 20 if lib.QUICK else 300
 BACKLOG = 3000  # messages of 1000 bytes: 24 s at 1 Mbit/s
 
@@ -66,7 +66,6 @@ class Fleet(fleet_site.Site):
         self.depot = depot = fleet_site.Host(self, "depot")
         self.relays = [depot]
         world.write("hosts", f"{depot.addresses['eth0']} depot.example\n")
-        lab.ip("depot", "addr", "add", "10.0.0.1/32", "dev", "lo")
         passwords = world.write("passwords", "depot:secret\nbackend:secret\n")
         field.run("mosquitto_passwd", "-U", passwords)
         world.write("broker.password", "secret\n")

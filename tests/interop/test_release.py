@@ -25,7 +25,7 @@ EMULATORS: dict[str, list[str]] = {"amd64": [], "arm64": ["qemu-aarch64"], "armh
 TRIPLETS = {"amd64": "x86_64-linux-gnu", "arm64": "aarch64-linux-gnu", "armhf": "arm-linux-gnueabihf"}
 WHEEL_MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "armhf": "armv7l"}
 # The tutorial's first rule ends the rights of local programs that are not owners; see without_owners().
-LOCAL_RIGHTS = '[channel "up/*"]\nread = any\nwrite = any\n[channel "door"]\nwrite = any'
+LOCAL_RIGHTS = "\nread = any\nwrite = any"  # for programs that are no owners
 # Python's own OpenSSL and SQLite must work before and after twofold has used its copies.
 OWN_LIBRARIES = """import sqlite3, ssl
 ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="depot.example")
@@ -180,9 +180,10 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
     ticket, relays = depot.run(manual.block("--uses 100")).strip(), []
 
     def enroll(name: str) -> None:
-        example = without_owners(vehicles[name].run("twofold example vehicle"))
-        vehicles[name].save("vehicle.conf", example.replace("TICKET", ticket))
-        relays.append(vehicles[name].keep_running(manual.block("relay -c vehicle.conf")))
+        example = vehicles[name].run(f"twofold example vehicle --ticket {ticket} --modem 'ww*'")
+        example = re.sub(r'(?m)^\[channel "\w.*', r"\g<0>" + LOCAL_RIGHTS, example)
+        vehicles[name].save("vehicle.conf", without_owners(example))
+        relays.append(vehicles[name].keep_running("twofold relay -c vehicle.conf"))
         # The emulator translates the code of the first handshake, and meanwhile the relay answers nobody.
         relays[-1].err.wait_for("route=datagram verdict=up")
         vehicles[name].run(manual.block("pub local up/gps"))
@@ -190,7 +191,7 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
     enroll("car7")
     follow(["Read data and send commands", "Send settings and files", "Log in to a vehicle", "Call a vehicle",
             "Watch the fleet"], depot, vehicles["car7"], skip=("rsync --partial", "large_file.py"),
-           values={'[channel "door"]': LOCAL_RIGHTS})
+           values={'[channel "door"]': '[channel "door"]\nwrite = any'})
     enroll("car8")
     readers = [depot.start(f"exec twofold sub depot cars/{name}/count --from first --wait-for-channel")
                for name in vehicles]
@@ -214,11 +215,11 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
     send(20000)  # enough that the depot is usually killed in the middle of the backlog
     for relay, vehicle in zip(relays, vehicles.values()):
         relay.kill()
-        vehicle.keep_running("twofold relay -c vehicle.conf --data vehicle-data --print-uri")
+        vehicle.keep_running("twofold relay -c vehicle.conf")
     cut(depot)
     readers[0].out.wait_lines(sent - 20000 + 1)
     depot_relay.kill()
-    depot.keep_running("twofold relay -c depot.conf --data depot-data --print-uri")
+    depot.keep_running("twofold relay -c depot.conf")
     send(100)
     wait_for(sent)
     for name, reader in zip(vehicles, readers):

@@ -34,7 +34,7 @@ depot         all         -     -    -      -     r   rwm .     -       .     . 
 mqtt-depot    fleet/data  -     -    -      -     w   rm  .     -       .     .      r
 mqtt-depot    settings    -     -    -      -     r   rm  .     -       .     .      rw
 group-relay   c           -     -    -      -     .   m   .     -       .     .      .
-vehicle       cmd         rwm   rwm  rwm    -     .   .   rwm   -       .     rw     rw
+vehicle       cmd         rwm   rwm  rwm    -     .   .   .     -       .     .      .
 mqtt-vehicle  up/data     rwm   rwm  rwm    -     rw  rw  rw    -       rw    rw     rw
 mqtt-vehicle  maps        rwm   rwm  rwm    -     r   r   r     -       r     r      r
 member        inbox/ann   rwm   rwm  rwm    -     .   .   .     -       .     .      .
@@ -304,7 +304,7 @@ def test_section_that_would_discard_the_publishes_of_devices_is_an_error(world):
     world.relay()
     ticket = world.twofold("invite", "--data", "relay").ends(lib.OK)[0].decode().strip()
     printed = example(world, "mqtt-vehicle").replace("TICKET", ticket) + "[node]\nname = car\n"
-    limited = printed + '[channel "up/data"]\nmax_age = 90d\n'
+    limited = printed + '[channel "up/data"]\nmax_age = 90d\nkeep_unread = yes\n'
     rows = [(printed, lib.OK), (limited + "read = any\nwrite = any\n", lib.OK), (limited + "write = none\n", lib.OK),
             (limited, lib.BAD_CONFIG, 'would discard what MQTT clients publish to "up/data"'),
             (printed + '[channel "a"]\nread = none, any\n', lib.BAD_CONFIG, "must be the only entry")]

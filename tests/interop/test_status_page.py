@@ -236,7 +236,7 @@ def test_absent_backend_alerts_and_a_healthy_fleet_on_lte_does_not(world):
         return site.lab.command("b", command)
 
     with metered_site.open_site(world) as site:
-        site.depot.config = re.sub(r"(?m)^# (?=\[admin|address)", "", site.depot.config)
+        site.depot.config += "[admin]\naddress = 127.0.0.1:7421\n"
         clock = site.control_clock(site.depot)
         site.start()
         site.unplug("wlan0")

@@ -163,7 +163,7 @@ def running() -> Vehicle:
 def with_keeper() -> Vehicle:
     vehicle = running()
     ticket = vehicle.depot.invite("keeper", "--group", "team")
-    vehicle.as_user(f"twofold example keeper | sed s/TICKET/{ticket}/ >keeper.conf")
+    vehicle.as_user(f"twofold example keeper --ticket {ticket} >keeper.conf")
     vehicle.as_user(manual.block("enable --now twofold@keeper"))
     vehicle.as_user("twofold pub local:7422 all/notes kept")
     return vehicle

@@ -96,13 +96,12 @@ void files_write_vehicle(const vehicle *v)
     read_example(&out, TF_EXAMPLES "/vehicle.conf");
     set(&out, "node", "name = car%u", v->name);
     set(&out, "peer \"depot\"", "ticket = %s", v->ticket);
-    if ((setup & (BIT(ONE_UPLINK) | BIT(UNMETERED) | BIT(COMPRESS))) != 0) {
-        const char *second = HAS(setup, UNMETERED) ? ",wwan0" : ",wwan0&metered=wwan0";
-        set(&out, "peer \"depot\"", "options = uplinks=wlan0%s%s%s", HAS(setup, ONE_UPLINK) ? "" : second,
-            HAS(setup, BOND) ? "&bond=yes" : "", HAS(setup, COMPRESS) ? "&compress=yes" : "");
-    }
+    const char *second = HAS(setup, UNMETERED) ? ",wwan0" : ",wwan0&metered=wwan0";
+    set(&out, "peer \"depot\"", "options = keepalive=60s&uplinks=wlan0%s%s%s", HAS(setup, ONE_UPLINK) ? "" : second,
+        HAS(setup, BOND) ? "&bond=yes" : "", HAS(setup, COMPRESS) ? "&compress=yes" : "");
     add(&out, "bridge \"fleet\"", "push = parts/* cars/{self}/parts");
     set(&out, "mqtt", "anonymous = yes");
+    unset(&out, "channel \"*\"", "write"); /* with any rule in the file, MQTT clients would need rights */
     set(&out, "topic \"alarm/#\"", "channel = up/alarm");
     set(&out, "topic \"data/#\"", "channel = up/data");
     set(&out, "topic \"photo/#\"", "channel = up/photo");
@@ -114,8 +113,13 @@ void files_write_vehicle(const vehicle *v)
     if (HAS(setup, SHORT_QUEUES)) {
         set(&out, "channel \"up/*\"", "max_count = %u", SHORT_QUEUE);
         set(&out, "channel \"up/*\"", "max_age = %ud", (unsigned)(SHORT_AGE / DAY));
+        unset(&out, "channel \"up/*\"", "max_bytes");
+        unset(&out, "channel \"up/*\"", "keep_unread");
     }
     if (HAS(setup, NO_LIMITS)) {
+        unset(&out, "channel \"up/*\"", "max_age");
+        unset(&out, "channel \"up/*\"", "max_bytes");
+        unset(&out, "channel \"up/*\"", "keep_unread");
         unset(&out, "channel \"cmd\"", "max_bytes");
     }
     if (HAS(setup, SMALL_MQTT)) {
