@@ -162,6 +162,21 @@ def test_file_without_uplinks_follows_the_default_route(world):
         assert drive.sent("wwan0") > SIZE
 
 
+def test_flags_of_the_example_choose_the_interfaces(world):
+    modem = "--modem", "ww*"
+    for uplinks, flags, free, metered in ((["wlp3s0", "wwp0s20u4"], modem, ["wlp3s0"], ["wwp0s20u4"]),
+                                          (["eth0"], modem, ["eth0"], []), (["br0"], modem, ["br0"], []),
+                                          (["wwan0"], modem, [], ["wwan0"]),
+                                          (["wlan0", "usb0"], ("--modem", "usb*"), ["wlan0"], ["usb0"]),
+                                          (["tun0", "wlan0"], (*modem, "--uplinks", "tun0,ww*"), ["tun0"], [])):
+        options = re.search("options = (.*)", manual.example("vehicle", *flags))[1]
+        with Drive(world, options, uplinks=uplinks) as drive:
+            drive.deliver("logs", LARGE)
+            interfaces = depot_peer(drive.car)["interfaces"]
+            assert (interfaces["free"], interfaces["metered"]) == (free, metered), uplinks
+            assert [name for name in uplinks if drive.sent(name) > SIZE / 2] == (free or metered), uplinks
+
+
 def test_modem_with_another_name_is_reported(world):
     with Drive(world, "uplinks=auto&metered=ww*", uplinks=["wlan0", "usb0"]) as drive:
         assert sorted(depot_peer(drive.car)["interfaces"]["free"]) == ["usb0", "wlan0"]

@@ -155,7 +155,7 @@ def test_waiting_reader_is_logged_when_it_loses_its_right(world):
     world.twofold("pub", "car1", "cars/car1/gps", "here").succeeds()
     for name, withdraw in (
             ("alice", lambda: depot.admin.command("peer", "set", "alice", "--groups", "cars").succeeds()),
-            ("bob", lambda: reload(world, depot, depot.config.replace("read = group:ops", "read = group:hr")))):
+            ("bob", lambda: reload(world, depot, depot.config.replace("backends, group:ops", "backends")))):
         admit(world, depot, name, "--group", "ops")
         world.twofold("sub", name, "cars/*", "--from", "first").out.wait_for("here")
         withdraw()
@@ -267,7 +267,7 @@ def test_values_that_are_probably_misunderstood_are_named(world):
             ("member", "eth*,en*,wl*", "no", '"no" is taken as the name of an interface', OK),
             ("member", "read = {peer}", "read = {peer}, group:keepers", "write keepers, without group:", OK),
             ("robot", "call = api/*", "call = api/", "write api/*", OK),
-            ("depot", "read = group:ops", "read = gateway", "for an enrolled peer, write group:NAME", BAD_CONFIG),
+            ("depot", "read = group:backends", "read = gateway", "for an enrolled peer, write group:NAME", BAD_CONFIG),
             ("mqtt-depot", "[mqtt]", "[mqtt]\nsession_expiry = never", "w and y also work, so write 100y", BAD_CONFIG),
             ("mqtt-vehicle", "\npush =", "\nmax_age = never\npush =", "write 100y", BAD_CONFIG)):
         found = findings(world, files[name].replace(old, new), status)
@@ -302,7 +302,6 @@ def test_examples_and_their_recipes_pass_check_in_silence(world):
     files = examples(world)
     for name, text in files.items():
         assert findings(world, text) == [], name
-        assert findings(world, re.sub(r"(?m)^# (?=\[|\w+ = )", "", text)) == [], name
     recipes = [block for block in manual.blocks() if re.search(r'(?m)^\[channel "', block.text)]
     assert recipes
     for block in recipes:

@@ -22,6 +22,7 @@ CONFIG = "/etc/twofold/relay.conf"
 CABLE_ADDRESS = "10.3.0.2"
 # 0.0.0.0 would open this listener to Wi-Fi and LTE too.
 MQTT = f"[mqtt]\naddress = 127.0.0.1:1883\naddress = {CABLE_ADDRESS}:1883\nanonymous = yes\n"
+READINGS = '[channel "readings"]\nmax_age = 1y\n'  # stays on the vehicle
 UPLINKS = "uplinks=wlan0,ww*&metered=ww*"
 
 T = TypeVar("T")
@@ -105,7 +106,7 @@ class Vehicle(Guest):
         """With the example file of the installed release."""
         example = self.run("twofold example vehicle")
         config = re.sub(r"(?m)^options = .*", f"options = {UPLINKS}", example).replace("TICKET", self.ticket)
-        self.save(CONFIG, config + MQTT)
+        self.save(CONFIG, config + MQTT + READINGS)
         steps = manual.block("enable --now twofold\n")
         if "TWOFOLD_FALLBACK=yes" in example:  # an earlier release's file asks for it, and its package has no group
             self.save("/etc/default/twofold", "TWOFOLD_FALLBACK=yes\n")
