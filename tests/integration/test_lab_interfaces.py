@@ -130,10 +130,10 @@ def test_limit_survives_a_new_modem_name_and_a_crash_until_it_is_raised(world):
 
 
 def test_machine_without_uplinks_runs_and_notes_its_idle_rules(world):
-    for more in PLAN, HOLD_VIDEO, "":
-        with Drive(world, more=more, uplinks=()) as drive:
+    for options, more in (OPTIONS, PLAN), (OPTIONS, HOLD_VIDEO), (OPTIONS, ""), ("keepalive=60s", ""):
+        with Drive(world, options, more, uplinks=()) as drive:  # the depot's maps are such a rule too
             drive.deliver("video")
-            assert (NOTE in drive.lab.log) == bool(more) and drive.car.uplink_bytes() == {}, drive.lab.log
+            assert (NOTE in drive.lab.log) == (options == OPTIONS) and drive.car.uplink_bytes() == {}, drive.lab.log
 
 
 def test_vehicle_with_lte_alone_holds_video(world):
@@ -156,7 +156,7 @@ def test_plan_runs_in_a_file_with_a_uri(world):
 def test_file_without_uplinks_follows_the_default_route(world):
     with Drive(world, "keepalive=60s") as drive:
         drive.deliver()
-        assert drive.sent("wwan0") == 0
+        assert drive.sent("wwan0") == 0 and "car7 uses one uplink at a time" in drive.lab.log
         drive.car.now("uplink wlan0 absent")
         drive.deliver("logs", LARGE)
         assert drive.sent("wwan0") > SIZE
@@ -308,7 +308,8 @@ def test_quick_events_lose_and_reorder_nothing(world):
 
 def test_errors_offer_only_what_the_lab_has(world):
     file = vehicle_file(world)
-    with new_fleet(world, car7=Machine(file, groups="cars", uplinks=UPLINKS), car8=Machine(file, groups="cars")) as lab:
+    plain = Machine(world.write("plain.conf", manual.example("vehicle")), groups="cars")
+    with new_fleet(world, car7=Machine(file, groups="cars", uplinks=UPLINKS), car8=plain) as lab:
         car7, car8 = lab["car7"], lab["car8"]
         for host, event, error in [(car7, "uplink eth0 dead", "not an uplink of car7, which has wlan0, wwan0$"),
                                    (lab, "uplink eth0 dead", "not an uplink of this lab, which has wlan0, wwan0$"),

@@ -297,7 +297,7 @@ def test_machine_fails_with_a_file_that_fails_on_a_real_node(world):
         with new_lab(world, machines={"car": Machine(world.write("car.conf", text))}) as lab:
             with raises(twofold.Error, "does not accept"):
                 lab["car"].connect()
-    world.write("car.conf", mistyped)
+    world.write("car.conf", mistyped.replace("write = none", ""))  # without owners, a rule would exclude the program
     lenient = "[nodes]\nrelay depot\nclient car config car.conf exec twofold pub local up/x y\n"
     start(world, lenient, mode="forwarders").succeeds()
 

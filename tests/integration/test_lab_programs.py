@@ -55,8 +55,8 @@ def processes(world):
 
 
 def write_fleet_files(world):
-    for name in "depot", "vehicle":
-        world.write(name + ".conf", manual.example(name))
+    world.write("depot.conf", manual.example("depot"))
+    world.write("vehicle.conf", manual.example("vehicle", "--modem", "ww*"))
 
 
 def test_the_manuals_pytest_example_passes_without_root(world):

@@ -14,8 +14,8 @@ import manual
 
 VEHICLE, DEPOT = manual.example("mqtt-vehicle", *manual.WIFI_AND_LTE), manual.example("mqtt-depot")
 CLOUD = manual.block("broker.example")
-BROKER = "user root\nlistener 1883 127.0.0.1\npassword_file {}\nmax_queued_messages 0\n"
-AT_BROKER = "-u", "depot", "-P", "secret"
+BROKER = "user root\nlistener 1884 127.0.0.1\npassword_file {}\nmax_queued_messages 0\n"
+AT_BROKER = "-p", "1884", "-u", "depot", "-P", "secret"
 AT_DEPOT = "-u", "backend", "-P", "secret"
 BATCH = 20 if lib.QUICK else 300
 BACKLOG = 3000  # messages of 1000 bytes: 24 s at 1 Mbit/s
@@ -72,7 +72,7 @@ class Fleet(fleet_site.Site):
         depot.run(field.tool("mosquitto"), "-c", world.write("broker.conf", BROKER.format(passwords))) \
             .err.wait_for(" running")
         self.cloud = Subscriber(depot, "fleet/#", *AT_BROKER)
-        bridge = re.sub("broker = .*", "broker = mqtt://127.0.0.1:1883", CLOUD)
+        bridge = re.sub("broker = .*", "broker = mqtt://127.0.0.1:1884", CLOUD)
         bridge = re.sub("rate = .*", "", bridge)  # this broker's queues have no limit
         depot.configure((DEPOT + bridge).replace("/etc/twofold", world.folder))
         depot.start()
