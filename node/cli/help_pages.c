@@ -20,12 +20,14 @@ const tf_help_page tf_help_pages[] = {
     {
         .command = "sub",
         .text = "It prints only new messages unless you give --from or --durable. A new durable name starts at the\n"
-                "first stored message by default. It runs until interrupted unless you give -n.\n",
+                "first stored message by default. It runs until interrupted unless you give -n.\n"
+                "With --results, it is a vehicle's agent: sub local cmd --exec ./obey --results ops/results\n",
         .example = "twofold pub local news hello\n"
                    "twofold sub local news --from first -n 1\n",
     },
     {
         .command = "cat",
+        .text = "With --results, it shows what became of commands: cat depot 'cmd/*' --results 'ops/*/results'\n",
         .example = "twofold pub local news hello\n"
                    "twofold cat local news --from 1h\n",
     },

@@ -8,6 +8,8 @@
 #include "node/sys/fingerprint.h"
 
 #define STOP_WAIT (10 * TF_SECOND) /* for a command that was asked to stop, as long as `serve` waits for its own */
+#define NOT_STARTED_STATUS 126u    /* both as in a shell */
+#define SIGNAL_STATUS 128u
 
 static void on_child(evutil_socket_t number, short what, void *node)
 {
@@ -29,8 +31,9 @@ static bool await_end(const tf_cli *cli, tf_child *child, tf_time deadline, unsi
     return true;
 }
 
-static int supervise(const tf_cli *cli, tf_child *child, const char *what)
+static int supervise(const tf_cli *cli, tf_child *child, const char *what, unsigned *status)
 {
+    const char *consequence = status == NULL ? "; the message is not confirmed" : "";
     tf_child_result result;
     const bool is_stopped = !await_end(cli, child, tf_cli_deadline(cli), 0, &result);
     if (is_stopped) {
@@ -41,11 +44,14 @@ static int supervise(const tf_cli *cli, tf_child *child, const char *what)
         return TF_EXIT_OK;
     }
     if (is_stopped) {
-        tf_complain("sub", "%s: stopped the command; the message is not confirmed", what);
+        tf_complain("sub", "%s: stopped the command%s", what, consequence);
         return cli->interrupted ? TF_EXIT_INTERRUPTED : TF_EXIT_TIMEOUT;
     }
-    tf_complain("sub", "%s: the command %s %u; the message is not confirmed", what,
-                result.signalled ? "was ended by signal" : "exited with", result.code);
+    tf_complain("sub", "%s: the command %s %u%s", what, result.signalled ? "was ended by signal" : "exited with",
+                result.code, consequence);
+    if (status != NULL) {
+        *status = result.signalled ? SIGNAL_STATUS + result.code : result.code;
+    }
     return TF_EXIT_NEGATIVE;
 }
 
@@ -85,7 +91,7 @@ static bool wants_fingerprint(const tf_cli *cli, const char *command)
     return cli->with_fingerprint || (uses_all ? expands_fourth(command) : names_fourth);
 }
 
-int tf_sub_exec(const tf_cli *cli, const char *command, const tf_node_event *message)
+int tf_sub_exec(const tf_cli *cli, const char *command, const tf_node_event *message, unsigned *status)
 {
     char shell[] = "/bin/sh";
     char option[] = "-c";
@@ -108,9 +114,12 @@ int tf_sub_exec(const tf_cli *cli, const char *command, const tf_node_event *mes
     tf_child *child = NULL;
     int code = TF_EXIT_NEGATIVE;
     if (ended != NULL && event_add(ended, NULL) == 0 && tf_child_start(&child, &config, why) == TF_OK) {
-        code = supervise(cli, child, what);
+        code = supervise(cli, child, what, status);
     } else {
         tf_complain("sub", "%s: cannot run the command: %s", what, why);
+        if (status != NULL) {
+            *status = NOT_STARTED_STATUS;
+        }
     }
     tf_child_free(child);
     if (ended != NULL) {

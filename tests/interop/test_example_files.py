@@ -88,7 +88,7 @@ def check_durable_agent_gets_the_commands_that_waited_for_a_new_card(world, serv
     car = fleet.vehicle("car1", "--replace")
     car.read("cmd", 2)
     os.chmod(world.write("obey", "#!/bin/sh\ncat; echo\n"), 0o755)
-    command = shlex.split(manual.block("./obey").replace("local", car.uri))
+    command = shlex.split(manual.block("--wait-for-channel --exec ./obey").replace("local", car.uri))
     assert world.twofold(*command[1:], "-n", "2").ends(lib.OK)[0].split() == [b"wash", b"dry"]
 
 

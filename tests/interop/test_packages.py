@@ -77,6 +77,24 @@ def check_instance(run):
     run("systemctl stop twofold@second")
 
 
+def check_agent(run):
+    """The relay takes owners for this check. Stopping the unit ends its command, which does not run again."""
+    assert state(run, "UnitFileState", "twofold-agent") == "disabled"
+    run(r"""sed -i.before 's/^accept = pinned/accept = owner/' /etc/twofold/relay.conf
+        systemctl restart twofold
+        printf '#!/bin/sh\necho >> /root/started\nexec sleep $(cat)\n' > obey
+        printf '1000\n0\n' | twofold pub local cmd""")
+    run(manual.block("enable --now twofold-agent"))
+    run("until test -e /root/started; do sleep 0.1; done; systemctl restart twofold-agent")
+    records = until(lambda: run("twofold cat local ops/results"), lambda records: "done" in records)
+    assert re.findall(r'"state":"(\w+)"', records) == ["ready", "running", "interrupted", "ready", "running", "done"]
+    run("""systemctl disable --now twofold-agent
+        mv /etc/twofold/relay.conf.before /etc/twofold/relay.conf
+        rm /etc/twofold/obey
+        systemctl restart twofold""")
+    assert state(run, "ActiveState", "twofold-agent") == "inactive"
+
+
 def check_upgrade_and_removal(run):
     pid = state(run, "MainPID")
     run("dpkg -i twofold_*.deb")
@@ -125,6 +143,7 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
         check_sandbox(run)
         check_quick_commits(run)
         check_instance(run)
+        check_agent(run)
         check_upgrade_and_removal(run)
 
 
