@@ -190,59 +190,85 @@ static int end_earlier_command(agent *a, uint64_t seq, bool *is_other_message)
     return code != TF_EXIT_OK ? code : publish(a, record, TF_COMMAND_INTERRUPTED);
 }
 
-typedef struct earlier_cursor {
-    size_t programs; /* cursors of programs, by any name */
-    char names[256]; /* theirs, for an error message */
-    uint64_t next;   /* of the one that counts; 0: none */
-} earlier_cursor;
+/* The durable subscriber whose work the agent continues. */
+typedef struct predecessor {
+    uint64_t next; /* 0: there is none */
+    tf_node_id owner;
+    char name[TF_CURSOR_NAME_MAX + 1];
+    size_t candidates; /* the durable subscribers of any name */
+    char names[256];   /* theirs, for an error message */
+} predecessor;
 
 /* Of several cursors with the given name, that of the own key counts, and otherwise the furthest. */
-static earlier_cursor find_cursor(const agent *a, tf_items cursors)
+static void find_predecessor(const agent *a, tf_items cursors, predecessor *found)
 {
-    earlier_cursor found = {};
-    uint64_t own = 0;
+    const tf_node_id *self = tf_identity_node_id(a->cli->identity);
     tf_cursor_state cursor;
     tf_slice bytes;
     while (tf_items_next(&cursors, &bytes) && tf_cursor_state_read(bytes, &cursor) == TF_OK) {
         if (tf_readers_is_bridge(&cursor.owner, cursor.name)) {
             continue;
         }
-        const size_t len = strlen(found.names);
-        (void)snprintf(found.names + len, sizeof(found.names) - len, "%s%.*s", found.programs++ > 0 ? ", " : "",
+        const size_t len = strlen(found->names);
+        (void)snprintf(found->names + len, sizeof(found->names) - len, "%s%.*s", found->candidates++ > 0 ? ", " : "",
                        (int)cursor.name.len, (const char *)cursor.name.data);
-        if (a->config->durable == NULL || tf_slice_eq(cursor.name, tf_slice_str(a->config->durable))) {
-            found.next = tf_max(found.next, cursor.next);
-            own = tf_node_id_eq(&cursor.owner, tf_identity_node_id(a->cli->identity)) ? cursor.next : own;
+        const bool has_name = a->config->durable == NULL || tf_slice_eq(cursor.name, tf_slice_str(a->config->durable));
+        const bool is_further = cursor.next > found->next && !tf_node_id_eq(&found->owner, self);
+        if (has_name && (is_further || tf_node_id_eq(&cursor.owner, self))) {
+            found->next = cursor.next;
+            found->owner = cursor.owner;
+            (void)snprintf(found->name, sizeof(found->name), "%.*s", (int)cursor.name.len,
+                           (const char *)cursor.name.data);
         }
     }
-    found.next = own != 0 ? own : found.next;
-    return found;
 }
 
-/* Deletes the commands that a durable subscriber has confirmed. After the first start, only a named one counts. */
-static int follow_durable(agent *a, bool is_first_start, bool *follows)
+/* Deletes the commands that the predecessor has confirmed. After the first start, only a named one counts. */
+static int follow_predecessor(agent *a, bool is_first_start, predecessor *earlier)
 {
     const tf_agent_config *config = a->config;
-    tf_result_info info;
-    const int code = is_first_start || config->durable != NULL ? ask_info(a, a->commands, &info) : -1;
-    if (code != TF_EXIT_OK) {
-        return code < 0 ? TF_EXIT_OK : code;
+    if (!is_first_start && config->durable == NULL) {
+        return TF_EXIT_OK;
     }
-    const earlier_cursor cursor = find_cursor(a, info.cursors);
-    if (config->durable == NULL && cursor.programs > 1) {
+    tf_result_info info;
+    const int code = ask_info(a, a->commands, &info);
+    if (code != TF_EXIT_OK) {
+        return code;
+    }
+    find_predecessor(a, info.cursors, earlier);
+    if (config->durable == NULL && earlier->candidates > 1) {
         tf_complain("sub", "%s has several durable subscribers (%s); name the earlier agent with --durable NAME",
-                    config->commands, cursor.names);
+                    config->commands, earlier->names);
         return TF_EXIT_USAGE;
     }
-    if (is_first_start && cursor.programs > 0 && cursor.next == 0) {
+    if (is_first_start && earlier->candidates > 0 && earlier->next == 0) {
         tf_complain("sub",
                     "--durable: %s has no subscriber %s, only %s; if none of them was an agent, delete them with "
                     "`twofold channel forget-cursor`",
-                    config->commands, config->durable, cursor.names);
+                    config->commands, config->durable, earlier->names);
         return TF_EXIT_USAGE;
     }
-    *follows = cursor.next > (is_first_start ? 1 : info.state.first);
-    return *follows ? delete_before(a, tf_min(cursor.next, info.state.head + 1)) : TF_EXIT_OK;
+    return earlier->next > 1 ? delete_before(a, tf_min(earlier->next, info.state.head + 1)) : TF_EXIT_OK;
+}
+
+/* The relay would count every later command as deleted before that subscriber has read it. */
+static int forget_predecessor(agent *a, const predecessor *earlier)
+{
+    tf_node_event answer;
+    const tf_err asked = tf_remote_ask_forget_of(a->commands, &earlier->owner, tf_slice_str(earlier->name), 0);
+    return await(a, asked, TF_EVENT_ANSWER, &answer);
+}
+
+static int announce_start(agent *a, bool follows_durable)
+{
+    const tf_command_record ready = {.state = TF_COMMAND_READY, .follows_durable = follows_durable};
+    tf_node_event ack;
+    const int code = await_ack(a, send_record(a, &ready), &ack);
+    if (code != TF_EXIT_OK || a->checked == ack.seq) {
+        return code;
+    }
+    a->checked = ack.seq; /* the earlier agent has written meanwhile */
+    return end_earlier_command(a, ack.seq - 1, &(bool){false});
 }
 
 static int take_turn(agent *a)
@@ -255,16 +281,11 @@ static int take_turn(agent *a)
     a->epoch = info.state.epoch;
     a->checked = info.state.head;
     bool is_first_start = a->checked == 0;
-    tf_command_record ready = {.state = TF_COMMAND_READY};
-    tf_node_event ack;
+    predecessor earlier = {};
     code = is_first_start ? TF_EXIT_OK : end_earlier_command(a, a->checked, &is_first_start);
-    code = code != TF_EXIT_OK ? code : follow_durable(a, is_first_start, &ready.follows_durable);
-    code = code != TF_EXIT_OK ? code : await_ack(a, send_record(a, &ready), &ack);
-    if (code != TF_EXIT_OK || a->checked == ack.seq) {
-        return code;
-    }
-    a->checked = ack.seq; /* the earlier agent has written meanwhile */
-    return end_earlier_command(a, ack.seq - 1, &(bool){false});
+    code = code != TF_EXIT_OK ? code : follow_predecessor(a, is_first_start, &earlier);
+    code = code != TF_EXIT_OK ? code : announce_start(a, earlier.next > 1);
+    return code != TF_EXIT_OK || earlier.next == 0 ? code : forget_predecessor(a, &earlier);
 }
 
 static int subscribe(agent *a, bool awaits)

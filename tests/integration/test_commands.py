@@ -129,6 +129,7 @@ def test_operator_sees_each_outcome_and_a_failure_blocks_nothing(world):
     assert first == b"cmd/car7\tcar7\t1\tdone\ttrue\n"
     assert len(car.ran()) == 6 and car.run("cat", "cmd").succeeds() == b""
     assert fleet.run("cat", "cars/*").succeeds() == b""
+    assert b"unread" not in fleet.depot.admin.command("status").succeeds()
 
 
 def test_command_that_reboots_runs_once(world):
@@ -292,6 +293,24 @@ def test_commands_that_a_replaced_card_had_fetched_are_unknown(world):
     assert len(car.ran()) == 3
 
 
+def test_restored_depot_repeats_no_command(world):
+    fleet = Fleet(world)
+    car, _ = fleet.working_car("car7")
+    car.relay.kill()
+    fleet.send("cmd/car7", ": before the backup")
+    world.twofold("backup", "--data", world.path("depot"), world.path("backup")).ends(lib.OK)
+    car.start()
+    fleet.send("cmd/car7", "exit 1")
+    fleet.await_states("cmd/car7", "done", "failed")
+    fleet.depot.relay.kill()
+    shutil.rmtree(world.path("depot/store"))
+    world.twofold("restore", "--data", world.path("depot"), world.path("backup")).ends(lib.OK)
+    fleet.depot.start()
+    fleet.send("cmd/car7", ": with the same seq")
+    fleet.await_states("cmd/car7", "done", "done")
+    assert len(car.ran()) == 3
+
+
 def test_first_start_continues_at_the_cursor_of_the_earlier_agent(world):
     fleet = Fleet(world)
     car = Car(fleet, "car7")
@@ -307,6 +326,8 @@ def test_first_start_continues_at_the_cursor_of_the_earlier_agent(world):
     car.agent("-n", "3").ends(lib.OK)
     assert car.ran() == [f": {number}" for number in range(1, 7)]
     fleet.await_states("cmd/car7", "unknown", "unknown", *["done"] * 4)
+    cursors = json.loads(car.run("channel info", "cmd", "--json").succeeds())["cursors"]
+    assert [cursor["name"] for cursor in cursors] == ["audit"]
 
 
 def test_agent_of_the_last_release_changes_to_results(world):
