@@ -148,7 +148,8 @@ const tf_help_page tf_help_pages[] = {
     },
     {
         .command = "example",
-        .example = "twofold example depot > depot.conf\n",
+        .text = "A depot or a group's relay takes --address. The other roles take a ticket from that relay.\n",
+        .example = "twofold example depot --address depot.example > depot.conf\n",
     },
     {
         .command = "check",
