@@ -1,7 +1,6 @@
 """`twofold check` agrees with the relay about a configuration, and changes nothing."""
 import json
 import os
-import re
 
 import lib
 import manual

@@ -5,7 +5,6 @@ the backend's database."""
 import contextlib
 import functools
 import json
-import os
 import re
 import shlex
 import sqlite3
