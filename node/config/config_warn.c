@@ -304,6 +304,13 @@ static bool hides_rights(const tf_config_channel *first, const tf_config_channel
            (has_none || !tf_config_covers(later->pattern, first->pattern));
 }
 
+/* A wide section with only write = none is there to refuse the names that have no section of their own. */
+static bool hides_rights_by_mistake(const tf_config_channel *first, const tf_config_channel *later)
+{
+    const bool only_refuses = later->write.none && later->read.text == NULL && later->manage.text == NULL;
+    return hides_rights(first, later) && !(only_refuses && tf_config_covers(later->pattern, first->pattern));
+}
+
 static bool hides_keep_unread(const tf_config_channel *first, const tf_config_channel *later)
 {
     return later->keep_unread && !covers_for_peers(first->pattern, later->pattern); /* that has its own warning */
@@ -386,6 +393,6 @@ void tf_config_check_hiding(config_parser *p, size_t at)
 {
     if (!p->config->channels[at].is_traffic_only) {
         check_hiding(p, at, "home", hides_home);
-        check_hiding(p, at, "rights", hides_rights);
+        check_hiding(p, at, "rights", hides_rights_by_mistake);
     }
 }

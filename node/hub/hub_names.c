@@ -367,7 +367,7 @@ tf_err tf_hub_serve_publish(const tf_port_call *call, const tf_router_event *eve
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
     if (!tf_hub_may_by_name(call->port, args.name, TF_RIGHT_WRITE)) {
-        return tf_hub_forbid_name(call, args.name, TF_RIGHT_WRITE, (tf_slice){NULL, 0});
+        return tf_hub_forbid_object(call, args.name);
     }
     tf_refusal refusal = publish(call, event, args.name);
     if (refusal != TF_REFUSAL_NONE) {

@@ -19,6 +19,7 @@ void tf_hub_notify_step(tf_hub *hub, int64_t step_ms);
 /* These refuse the call with a message that names the right or limit. */
 TF_MUST_CHECK tf_err tf_hub_forbid(const tf_port_call *call, unsigned right);
 TF_MUST_CHECK tf_err tf_hub_forbid_name(const tf_port_call *call, tf_slice name, unsigned right, tf_slice client_id);
+TF_MUST_CHECK tf_err tf_hub_forbid_object(const tf_port_call *call, tf_slice name); /* its publication */
 TF_MUST_CHECK tf_err tf_hub_refuse_creation(const tf_port_call *call, tf_slice name);
 TF_MUST_CHECK tf_err tf_hub_refuse_limit(const tf_port_call *call, tf_slice name, tf_refusal refusal, uint64_t limit,
                                          tf_slice what);

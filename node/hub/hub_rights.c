@@ -30,6 +30,8 @@ struct tf_hub_rights {
     tf_copy_form *forms;     /* this and the next two: see tf_hub_copies */
     size_t form_count;
     bool is_keeper;
+    size_t push_hint_len;
+    uint8_t push_hint[TF_PUSH_HINT_MAX];
     size_t count;
     rule rules[];
 };
@@ -180,6 +182,18 @@ tf_err tf_hub_rights_set_copies(tf_hub_rights *rights, const tf_hub_copies *copi
     return TF_OK;
 }
 
+void tf_hub_rights_set_push_hint(tf_hub_rights *rights, tf_slice hint)
+{
+    TF_ASSERT(hint.len <= sizeof(rights->push_hint));
+    memcpy(rights->push_hint, hint.data, hint.len);
+    rights->push_hint_len = hint.len;
+}
+
+tf_slice tf_hub_rights_push_hint(const tf_hub_rights *rights)
+{
+    return tf_slice_of(rights->push_hint, rights->push_hint_len);
+}
+
 static tf_slice form_bytes(const tf_hub_rights *rights)
 {
     return tf_slice_of(rights->forms, rights->form_count * sizeof(tf_copy_form));
@@ -220,7 +234,8 @@ bool tf_hub_rights_eq(const tf_hub_rights *a, const tf_hub_rights *b)
         return a == b;
     }
     bool is_same = a->count == b->count && a->roster == b->roster && a->is_keeper == b->is_keeper &&
-                   tf_slice_eq(form_bytes(a), form_bytes(b));
+                   tf_slice_eq(form_bytes(a), form_bytes(b)) &&
+                   tf_slice_eq(tf_hub_rights_push_hint(a), tf_hub_rights_push_hint(b));
     for (size_t i = 0; is_same && i < a->count; i++) {
         is_same = is_same_rule(&a->rules[i], &b->rules[i]);
     }
@@ -411,6 +426,23 @@ bool tf_hub_rights_list_reader(const tf_hub_rights *rights, const tf_node_id *ke
         }
     }
     return false;
+}
+
+bool tf_hub_rights_list_writer(const tf_hub_rights *rights, const tf_node_id *key)
+{
+    for (size_t i = 0; rights != NULL && i < rights->count; i++) {
+        if (lists(rights, &rights->rules[i].sets[WRITERS], key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tf_hub_rights_needs_section(const tf_hub_rights *rights, tf_slice name)
+{
+    const rule *r = rule_for(rights, name, NULL);
+    return r != NULL && r->sets[WRITERS].none &&
+           tf_slice_eq(tf_slice_of(r->pattern, r->pattern_len), tf_slice_str("*"));
 }
 
 tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel)

@@ -15,6 +15,8 @@
 #define TF_RIGHT_MANAGE 4u /* trim, close, delete, forget keys or another's cursor */
 #define TF_RIGHTS_ALL (TF_RIGHT_READ | TF_RIGHT_WRITE | TF_RIGHT_MANAGE)
 
+#define TF_PUSH_HINT_MAX 112u /* bytes; what a refusal has room for */
+
 typedef struct tf_hub_rights tf_hub_rights;
 
 /* The entries of an access list that name keys through the roster. */
@@ -48,6 +50,8 @@ TF_MUST_CHECK tf_err tf_hub_rights_extend(tf_hub_rights *rights, const tf_hub_ru
                                           const tf_roster *roster);
 /* Once, before use. TF_ERR_NOMEM: free the rights. */
 TF_MUST_CHECK tf_err tf_hub_rights_set_copies(tf_hub_rights *rights, const tf_hub_copies *copies);
+/* Before use: copies a clause for refusals, which names the channels that this node pushes. */
+void tf_hub_rights_set_push_hint(tf_hub_rights *rights, tf_slice hint);
 /* NULL is fine. */
 void tf_hub_rights_free(tf_hub_rights *rights);
 
@@ -64,6 +68,12 @@ bool tf_hub_rights_are_open(const tf_hub_rights *rights, tf_standing standing);
 bool tf_hub_rights_may_read_under(const tf_hub_rights *rights, const tf_node_id *key, tf_slice pattern, bool with_any);
 /* True if some rule lets the key read, other than as {peer}. */
 bool tf_hub_rights_list_reader(const tf_hub_rights *rights, const tf_node_id *key, bool with_any);
+/* True if some rule names the key, or one of its groups, as a writer. */
+bool tf_hub_rights_list_writer(const tf_hub_rights *rights, const tf_node_id *key);
+/* True if only the rule "*" applies to the name, and lets nobody write. */
+bool tf_hub_rights_needs_section(const tf_hub_rights *rights, tf_slice name);
+/* Empty if the node pushes nothing. */
+tf_slice tf_hub_rights_push_hint(const tf_hub_rights *rights);
 /* The pattern of the rule that applies; empty if there is none. */
 tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel);
 /* True if the rule has {peer}, and the name has a level "." or "..". As a path, it could be another peer's. */

@@ -106,7 +106,6 @@ tf_library(tf_mqtt
         mqtt/topics/message.c
         mqtt/topics/peers.c
         mqtt/topics/routes.c
-        mqtt/topics/stranded.c
         mqtt/will.c
     LINK
         tf_app

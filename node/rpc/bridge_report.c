@@ -5,9 +5,9 @@
 
 const char *tf_warning_name(tf_warning warning)
 {
-    static const char *const names[TF_WARNINGS] = {"reload_failed",       "fallback",      "renamed",
-                                                   "durable_key_changed", "metered_high",  "metered_limit",
-                                                   "mqtt_dropped",        "mqtt_stranded", "address_missing"};
+    static const char *const names[TF_WARNINGS] = {
+        "reload_failed", "fallback",     "renamed",       "durable_key_changed", "metered_high",
+        "metered_limit", "mqtt_dropped", "mqtt_stranded", "address_missing",     "channel_stranded"};
     return names[warning];
 }
 

@@ -19,6 +19,9 @@ static tf_err set_rights(tf_node *node, const tf_node_rules *rules)
     if (err == TF_OK && rules->copies.count > 0) {
         err = tf_hub_rights_set_copies(rights, &rules->copies);
     }
+    if (err == TF_OK && rules->push_hint.len > 0) {
+        tf_hub_rights_set_push_hint(rights, rules->push_hint);
+    }
     if (err == TF_OK) {
         tf_hub_use_rights(node->hub, tf_edge_now(), rights);
     } else {

@@ -19,6 +19,7 @@ typedef struct tf_node_rules {
     uint32_t rate; /* both as in tf_node_policies */
     uint32_t rate_bytes;
     tf_hub_copies copies;
+    tf_slice push_hint; /* see tf_hub_rights_set_push_hint */
 } tf_node_rules;
 
 /* Copies the rules, which the caller has validated. TF_ERR_NOMEM. */

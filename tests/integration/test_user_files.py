@@ -104,7 +104,8 @@ def test_examples_of_release_0_8_keep_their_settings(world):
     """example_settings.txt has the lines that pass is_set, from a tf-settings that was linked with 0.8."""
     releases.unpack(world, releases.ARCHIVES["0_8"], "deploy/examples")
     recorded = pathlib.Path(__file__).with_name("example_settings.txt").read_text("utf-8")
-    recorded = recorded.replace("] version = 4", "] version = 5")  # these two defaults have changed
+    recorded = recorded.replace("] version = 4", "] version = 5")  # these three defaults have changed
+    recorded = recorded.replace("] max_channels = 16", "] max_channels = 256")
     recorded = recorded.replace("] max_qos = 1", "] max_qos = 2")
     expected = {name: lines for name, *lines in map(str.splitlines, recorded.split("\n\n"))}
     defaults = read_settings(world, "").succeeds().decode().splitlines()

@@ -7,7 +7,6 @@
 #include "node/mqtt/records/records_node.h"
 #include "node/mqtt/topics/eras.h"
 #include "node/mqtt/topics/peers.h"
-#include "node/mqtt/topics/stranded.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/node_api.h"
 #include "node/sys/edge_mem.h"
@@ -20,7 +19,6 @@ typedef struct keeper {
     tf_mqtt_eras *eras;
     tf_mqtt_records_node *records; /* NULL until there is something to read or write */
     const size_t *misrouted;       /* NULL without a listener */
-    tf_mqtt_stranded stranded;
     struct event *turn;
     tf_time close_at;
     bool is_draining;
@@ -69,9 +67,8 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
         tf_mqtt_eras_close(k->eras);
         k->close_at = TF_NEVER;
     }
-    const tf_err err = load(k);
-    tf_time deadline = tf_mqtt_stranded_run(&k->stranded, k->host, k->eras);
-    if (err != TF_OK || save(k) != TF_OK || k->close_at != TF_NEVER) {
+    tf_time deadline = TF_NEVER;
+    if (load(k) != TF_OK || save(k) != TF_OK || k->close_at != TF_NEVER) {
         deadline = now + POLL;
     }
     if (k->records != NULL) {
@@ -116,7 +113,6 @@ static tf_err reload(void *front, bool is_accepted)
     if (!is_accepted || k->is_draining || !tf_mqtt_eras_past(k->eras)->is_loaded) {
         return TF_OK;
     }
-    k->stranded = (tf_mqtt_stranded){0};
     k->close_at = tf_edge_now() + (pulls(config) ? PULL_GRACE : 0);
     wake(k);
     return tf_mqtt_eras_change(k->eras, config->mqtt.topics, config->mqtt.topic_count);
@@ -151,6 +147,24 @@ const tf_mqtt_past *tf_mqtt_eras_front_past(const tf_front_host *host)
     const keeper *k = tf_fronts_find(host, &tf_mqtt_eras_front);
     TF_ASSERT(k != NULL);
     return tf_mqtt_eras_past(k->eras);
+}
+
+bool tf_mqtt_eras_front_is_loaded(const tf_front_host *host)
+{
+    return tf_mqtt_eras_front_past(host)->is_loaded;
+}
+
+bool tf_mqtt_eras_front_may_strand(const tf_front_host *host, tf_slice channel)
+{
+    const keeper *k = tf_fronts_find(host, &tf_mqtt_eras_front);
+    TF_ASSERT(k != NULL);
+    const tf_mqtt_past *past = tf_mqtt_eras_past(k->eras);
+    for (size_t i = 0; i < past->count; i++) {
+        if (tf_mqtt_routes_may_strand(past->eras[i].routes, channel)) {
+            return true;
+        }
+    }
+    return tf_mqtt_routes_may_strand(tf_mqtt_eras_current(k->eras), channel);
 }
 
 void tf_mqtt_eras_front_await(const tf_front_host *host, const size_t *misrouted)
