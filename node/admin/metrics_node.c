@@ -173,6 +173,8 @@ static bool put_whole_fleet(struct evbuffer *out, const tf_fleet *fleet)
         {"twofold_fleet_warning_peers{warning=\"mqtt_dropped\"}", NULL, fleet->warnings[TF_WARNING_MQTT_DROPPED]},
         {"twofold_fleet_warning_peers{warning=\"mqtt_stranded\"}", NULL, fleet->warnings[TF_WARNING_MQTT_STRANDED]},
         {"twofold_fleet_warning_peers{warning=\"address_missing\"}", NULL, fleet->warnings[TF_WARNING_ADDRESS_MISSING]},
+        {"twofold_fleet_warning_peers{warning=\"channel_stranded\"}", NULL,
+         fleet->warnings[TF_WARNING_CHANNEL_STRANDED]},
     };
     const bool is_known =
         fleet->is_loaded && fleet->problem == NULL && fleet->enrolled + fleet->invitations + fleet->refusal_count > 0;
