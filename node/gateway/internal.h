@@ -117,7 +117,8 @@ typedef struct tf_gw_position {
     uint64_t epoch;
     bool has_watermark;
     bool has_epoch;
-    bool is_new; /* the watermark "new" */
+    bool is_new;  /* the watermark "new" */
+    bool is_last; /* the watermark "last", which belongs to no epoch */
     bool is_invalid;
 } tf_gw_position;
 

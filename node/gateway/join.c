@@ -65,7 +65,11 @@ static void subscribe(tf_join *core)
     tf_gw_join *join = join_of(core);
     join->position_problem = check_position(join, &join->position);
     bool resumes = join->position.has_watermark && join->position_problem == NULL;
-    tf_join_subscribe(core, resumes ? join->position.watermark + 1 : 0, join->uses_sets);
+    if (join->position.is_last) {
+        tf_join_subscribe(core, tf_join_latest_seq(core), join->uses_sets);
+    } else {
+        tf_join_subscribe(core, resumes ? join->position.watermark + 1 : 0, join->uses_sets);
+    }
 }
 
 void tf_gw_join_sync(tf_gw_join *join, tf_gw_position position)

@@ -247,6 +247,12 @@ void tf_join_subscribe(tf_join *join, uint64_t next, bool echo)
     tf_join_note(join, tf_hub_subscribe(&call, &args));
 }
 
+uint64_t tf_join_latest_seq(const tf_join *join)
+{
+    const tf_channel *channel = join->channel;
+    return channel->head >= channel->first ? channel->head : channel->head + 1;
+}
+
 void tf_join_free(tf_join *join)
 {
     tf_port_free(join->port);

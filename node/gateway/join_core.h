@@ -109,6 +109,8 @@ tf_join *tf_caller_next_join(const tf_caller *caller, const tf_join *after);
 void tf_join_open(tf_join *join, tf_caller *caller, tf_slice name);
 /* Subscribes from this seq of the current epoch, or with 0 to new messages. It replaces an earlier subscription. */
 void tf_join_subscribe(tf_join *join, uint64_t next, bool echo);
+/* The seq of the open channel's latest message, or of its next one if none is kept. */
+uint64_t tf_join_latest_seq(const tf_join *join);
 /* TF_ERR_NOMEM. The answer may come before it returns. */
 TF_MUST_CHECK tf_err tf_join_send_add(tf_join *join, const tf_join_send *message);
 /* True if a send will be answered without further input from the client. */

@@ -35,6 +35,9 @@ tf_gw_position tf_gw_position_read(const json_t *object)
 {
     const json_t *watermark = tf_json_get(object, "watermark");
     const json_t *epoch = tf_json_get(object, "epoch");
+    if (tf_json_is(watermark, "last")) {
+        return (tf_gw_position){.has_watermark = true, .is_last = true};
+    }
     tf_gw_position position = {.is_new = tf_json_is(watermark, "new"), .has_epoch = epoch != NULL};
     position.has_watermark = watermark != NULL && !position.is_new;
     position.is_invalid = (position.has_watermark && !read_watermark(watermark, &position.watermark)) ||

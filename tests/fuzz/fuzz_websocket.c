@@ -46,6 +46,7 @@ static void check_json(tf_slice text)
         TF_ASSERT(again != NULL && (plain == NULL || json_equal(plain, again)));
         tf_gw_position position = tf_gw_position_read(value);
         TF_ASSERT(position.is_invalid || position.watermark <= INT64_MAX);
+        TF_ASSERT(!position.is_last || (!position.is_invalid && !position.is_new && !position.has_epoch));
         check_claims(text);
         free(written);
         json_decref(again);
