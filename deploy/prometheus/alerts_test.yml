@@ -243,7 +243,8 @@ tests:
     input_series:
       - {series: 'twofold_bridge_stalled_channels{bridge="fleet"}', values: 0x4 1x15 0x30}
       - {series: 'twofold_fleet_peers{state="stalled"}', values: 0x4 1x15 0x30}
-      - {series: 'twofold_fleet_peers{state="offline"}', values: 900x50}
+      - {series: 'twofold_vehicle_state{peer="car7",state="stalled"}', values: _x5 1x15 stale}
+      - {series: 'twofold_vehicle_state{peer="car8",state="offline"}', values: 1x50}
       - {series: 'twofold_bridge_messages_total{bridge="fleet",direction="push",result="lost"}', values: 0x20 7x30}
       - {series: 'twofold_bridge_messages_total{bridge="fleet",direction="push",result="sent"}', values: 0+60x50}
     promql_expr_test:
@@ -262,6 +263,39 @@ tests:
       - expr: *firing
         eval_time: 45m
         exp_samples: []
+  - name: each stalled vehicle is named once for both relays
+    interval: 1m
+    input_series:
+      - {series: 'twofold_vehicle_state{peer="car7",state="stalled",instance="a"}', values: 1x20}
+      - {series: 'twofold_vehicle_state{peer="car7",state="stalled",instance="b"}', values: 1x20}
+      - {series: 'twofold_vehicle_state{peer="car8",state="stalled",instance="a"}', values: 1x3 stale}
+      - {series: 'twofold_vehicle_state{peer="car8",state="up",instance="a"}', values: _x4 1x16}
+    alert_rule_test:
+      - alertname: TwofoldFleetStalled
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {peer: car7, severity: warning}
+            exp_annotations: {summary: car7 reports a stalled bridge}
+  - name: a silent vehicle is named once for both relays, until it returns
+    interval: 1m
+    input_series:
+      - {series: 'twofold_vehicle_last_seen_seconds{peer="car7",instance="a"}', values: 85800+60x30 0x10}
+      - {series: 'twofold_vehicle_last_seen_seconds{peer="car7",instance="b"}', values: 85800+60x30 0x10}
+      - {series: 'twofold_vehicle_last_seen_seconds{peer="parked",instance="a"}', values: 50000+60x40}
+      - {series: 'twofold_vehicle_last_seen_seconds{peer="back-after-the-depot",instance="a"}', values: 90000x2 0x38}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1d])
+        eval_time: 15m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 32m
+        exp_samples: []
+    alert_rule_test:
+      - alertname: TwofoldVehicleSilent
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {peer: car7, severity: warning}
+            exp_annotations: {summary: car7 has been silent for 1d 0h 10m 0s}
   - name: a group works without its relay, and then stalls
     interval: 1m
     input_series:

@@ -115,6 +115,16 @@ static bool put_series(struct evbuffer *out, const family *f, const tf_account *
                                tf_metrics_escape(account->label, label), f->labels[kind], value, fraction) > 0;
 }
 
+static tf_err finish(scrape *s, struct evbuffer *out)
+{
+    tf_err err = tf_monitor_fleet(s->view->monitor, &s->survey, tf_metrics_selects, NULL, &s->fleet);
+    if (err != TF_OK) {
+        return err;
+    }
+    const bool ok = tf_metrics_vehicles(out, &s->fleet) && tf_metrics_node(out, s->view, &s->survey, &s->fleet);
+    return ok ? TF_OK : TF_ERR_NOMEM;
+}
+
 static tf_err step(void *state, struct evbuffer *out)
 {
     scrape *s = state;
@@ -128,8 +138,7 @@ static tf_err step(void *state, struct evbuffer *out)
     size_t count = s->survey.account_count;
     for (size_t before = evbuffer_get_length(out); evbuffer_get_length(out) == before; s->position++) {
         if (s->position / count == sizeof(families) / sizeof(families[0])) {
-            tf_err err = tf_monitor_fleet(s->view->monitor, &s->survey, NULL, NULL, &s->fleet);
-            return err != TF_OK || tf_metrics_node(out, s->view, &s->survey, &s->fleet) ? err : TF_ERR_NOMEM;
+            return finish(s, out);
         }
         const family *f = &families[s->position / count];
         const tf_account *account = &s->survey.accounts[s->position % count];

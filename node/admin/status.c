@@ -392,13 +392,14 @@ static tf_err put_fleet(status *s, struct evbuffer *out)
         return begin_peers(s, out);
     }
     if (s->query.may_summarize && s->fleet.enrolled + s->fleet.refusal_count > LARGE_FLEET) {
-        s->query.omits_enrolled = true;
+        s->query.omits_enrolled |= s->query.match.len == 0;
         s->query.fleet_limit = SUMMARY_ROWS;
         s->query.limit = SUMMARY_OTHERS;
         if (put_text(out, ",\"summary\":true") != TF_ERR_AGAIN) {
             return TF_ERR_NOMEM;
         }
     }
+    tf_fleet_sort(&s->fleet);
     tf_fleet_move_to_top(&s->fleet, s->query.match);
     s->part = put_fleet_row;
     err = put(out, ",\"fleet\":{", tf_status_fleet(&s->fleet, &s->query), JSON_EMBED);

@@ -21,7 +21,7 @@ bool tf_status_matches(const tf_status_query *query, tf_slice text);
 json_t *tf_status_id(const tf_node_id *id);
 
 /* A tf_fleet_select whose ctx is the query. */
-bool tf_status_selects(const void *query, const tf_registry_peer *peer, tf_fleet_state state);
+bool tf_status_selects(const void *query, const tf_registry_peer *peer, const tf_fleet_row *row);
 /* The members of "fleet" except "peers". */
 json_t *tf_status_fleet(const tf_fleet *fleet, const tf_status_query *query);
 json_t *tf_status_fleet_row(const tf_monitor *monitor, const tf_fleet_row *row);

@@ -17,7 +17,7 @@ const tf_option tf_status_flags[] = {
 };
 
 /* Shows as many lines as fit, without wrapping, so that degraded peers do not scroll away. */
-static void redraw(const json_t *status, bool color)
+static void redraw(const json_t *status, bool is_filtered, bool color)
 {
     struct winsize window;
     char *text = NULL;
@@ -26,7 +26,7 @@ static void redraw(const json_t *status, bool color)
     if (page == NULL) {
         return;
     }
-    tf_status_print(status, color, page);
+    tf_status_print(status, is_filtered, color, page);
     if (fclose(page) == 0) {
         int rows = ioctl(STDOUT_FILENO, TIOCGWINSZ, &window) == 0 && window.ws_row > 0 ? window.ws_row : 24;
         size_t shown = 0;
@@ -43,15 +43,16 @@ static int show(const tf_admin_client *client)
     json_t *status = NULL;
     bool color = tf_out_is_terminal() && getenv("NO_COLOR") == NULL;
     bool redraws = client->watch && !client->json && tf_out_is_terminal();
+    bool is_filtered = client->match != NULL && client->match[0] != '\0';
     char path[TF_ADMIN_LINE_MAX / 2];
     (void)snprintf(path, sizeof(path), "/api/v1/status?match=%s%s%s",
                    tf_query_encode(client->match != NULL ? client->match : "").text,
                    client->json ? "" : "&summary=auto", redraws ? "&limit=100" : "");
     int code = tf_admin_client_ask(client, "GET", path, &status);
     if (code == TF_EXIT_OK && redraws) {
-        redraw(status, color);
+        redraw(status, is_filtered, color);
     } else if (code == TF_EXIT_OK && !client->json) {
-        tf_status_print(status, color, tf_out());
+        tf_status_print(status, is_filtered, color, tf_out());
         (void)fputs(client->watch ? "\n" : "", tf_out());
     }
     json_decref(status);

@@ -4,6 +4,7 @@
 
 #include <jansson.h>
 
-void tf_status_print(const json_t *status, bool color, FILE *out);
+/* The sessions of enrolled peers are shown in full only if `is_filtered`, since each peer has a row. */
+void tf_status_print(const json_t *status, bool is_filtered, bool color, FILE *out);
 
 #endif

@@ -1,4 +1,6 @@
 """A depot and vehicles on loopback, for the tests of their status."""
+import re
+
 import admin
 import lib
 import mirrors
@@ -14,6 +16,16 @@ class Node(admin.Admin):
 
     def text(self):
         return self.command("status").succeeds().decode()
+
+    def vehicle_metrics(self):
+        """By the vehicle's name, and then by the metric's without twofold_vehicle_. The state is its label."""
+        vehicles = {}
+        for series, value in self.metrics().items():
+            if match := re.fullmatch(r"vehicle_(\w+){peer=([^,]+)(?:,state=(\w+))?}", series):
+                metrics = vehicles.setdefault(match[2], {})
+                assert match[1] not in metrics, series
+                metrics[match[1]] = match[3] or value
+        return vehicles
 
 
 class Vehicle(Node):

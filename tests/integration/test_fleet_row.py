@@ -122,6 +122,7 @@ def test_bytes_agree_with_the_interfaces_across_restarts(world):
             wire, metered_wire, counted, metered = (new - old for new, old in zip(now, before))
             print(f"counted {counted} of {wire} bytes, and {metered} of {metered_wire} metered ones")
             assert abs(counted / wire - 1) < 0.15 and abs(metered / metered_wire - 1) < 0.15
+            assert depot_admin.metrics()["vehicle_metered_bytes{peer=car1}"] >= now[3] > 0
             before = now
             lab.ip("a", "link", "set", "pa0", "up")
             lab.ip("a", "route", "replace", "default", "dev", "pa0", "metric", "1")
@@ -212,6 +213,7 @@ def test_first_start_after_the_last_release_records_the_name_anew(world):
     fleet = Fleet(world)
     car = fleet.vehicle("car1")
     assert boot_on_host(car, "host1\n", "host1", binary=releases.binary(world)) is None
+    lib.until(fleet.first.vehicle_metrics, lambda found: list(found) == ["car1"] and found["car1"]["state"] == "up")
     assert "keeps its enrolled name" in boot_on_host(car, "host2\n", "host2")
     fleet.send("cmd/car1", "go")
     car.expect("go")
@@ -235,7 +237,7 @@ def test_warnings_come_and_go_without_a_bridge(world):
     name("host1").stop().start()
     fleet.wait_row("car1", state="up", warnings=[])
     car.stop()
-    fleet.wait_row("car1", state="offline", warnings=[])
+    fleet.wait_row("car1", state="offline", warnings=[], vehicle=False)
 
 
 def test_agent_with_a_new_key_is_shown(world):

@@ -46,7 +46,12 @@ def test_stalled_bridge_shows_at_both_ends_and_its_backlog_outlasts_the_session(
     assert "forbidden" in row["stall_reason"] and depot.rows()[0]["name"] == "car7", row
     text = depot.text()
     assert "\n  car7: stalled, joined, uplinks up, backlog 3" in text and row["stall_reason"] in text, text
+    assert "\nfleet: 1 vehicle: 0 up, 0 degraded, 1 stalled, 0 down, 0 offline; backlog 3" in text, text
+    assert "\nother enrolled peers:\n  bus: " in text and "\npeer: car7" not in text, text
+    assert b"\npeer: car7 " in depot.command("status", "--match", "car7").succeeds()
     assert depot.metrics()["fleet_backlog_messages"] == 3
+    assert depot.vehicle_metrics() == {"car7": {"state": "stalled", "last_seen_seconds": 0, "backlog": 3,
+                                                "metered_bytes": 0}}
     text = car.text()
     assert "bridge fleet with depot: stalled" in text and "forbidden" in text and "push: backlog 3," in text, text
 

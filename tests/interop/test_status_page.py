@@ -6,11 +6,11 @@ import json
 import os
 import pathlib
 import re
-import shutil
 
 from mqtt import bridged, clients as mqtt
 from websocket import ROOT
-from websocket.clients import node, node_modules, run
+from websocket.browser import check, installed, open_page
+from websocket.clients import run
 
 import admin
 import fleet_life
@@ -26,30 +26,6 @@ from machine import until
 
 RULES = ROOT / "deploy" / "prometheus"
 MARKUP = "<img src>"
-
-
-def installed(name):
-    if not shutil.which(name):
-        raise lib.Skip(f"{name} is not installed")
-    return shutil.which(name)
-
-
-def check(program):
-    assert program.wait() == 0, program.out.text() + program.err.text()
-
-
-def open_page(world, port, enter=list):
-    """Returns a function that runs a command of status_page.mjs."""
-    check(node(world, "--check", "status_page.mjs"))
-    arguments = installed("chromium"), f"http://127.0.0.1:{port}/", str(node_modules().parent)
-    browser = run(world, *enter(["node", "status_page.mjs", *arguments]))
-
-    def ask(*words):
-        replies = browser.out.lines
-        os.write(browser.process.stdin.fileno(), json.dumps(words).encode() + b"\n")
-        browser.out.wait_lines(replies + 1)
-        return json.loads(browser.out.text().splitlines()[-1])
-    return ask
 
 
 def start_prometheus(world, port, enter, *more_ports):
@@ -144,6 +120,10 @@ def test_page_lists_a_fleet_by_pages_and_states(world):
     page("wait", "#fleet tr:nth-child(2)", "forbidden")
     page("wait", "#notices", "1 peer has a stalled bridge: car7.")
     assert page("count", "#fleet td:first-child") == min(count + 1, 25) and page("count", ".peer") == 0
+    page("wait", "#tiles", "Vehicles connected1 of 1")
+    page("wait", "#fleet [data-show='']", "1 vehicle")
+    page("wait", "#fleet h2:text('Other enrolled peers') + .card", "van1")
+    page("wait", "#fleet [data-label=Uplinks]", "uplink 0: ")
     page("screenshots", "fleet")
 
     page("click", "#fleet [data-show=offline]")
@@ -212,6 +192,8 @@ def test_only_vehicles_that_need_a_person_are_red_and_alert(world):
     page("wait", "#fleet tr:has-text('car3'):has([data-state=down]) [data-label=Missed]", "1")
     page("wait", "#fleet tr:has-text('car4') [data-label='Last push']", "never")
     page("wait", "#notices", "No peer reports a problem")
+    page("wait", "#tiles", "Vehicles connected3 of 4")
+    page("wait", "#fleet [data-show='']", "4 vehicles")
     assert page("red") == []
 
     clone = fleet_life.Vehicle(world, "clone", **{**cloned.settings, "name": "car9"})
@@ -226,6 +208,8 @@ def test_only_vehicles_that_need_a_person_are_red_and_alert(world):
     fleet_life.Vehicle(world, "twin", name="car4", ticket=fleet.first.ticket()).start()
     expected = {"TwofoldFleetMisconfigured", "TwofoldFleetRenamed", "TwofoldEnrollmentRefused"}
     lib.until(lambda: {found["metric"]["alertname"] for found in query("ALERTS")}, expected.issubset)
+    stalled = lib.until(lambda: query('ALERTS{alertname="TwofoldFleetStalled"}'))
+    assert [found["metric"]["peer"] for found in stalled] == ["car1"]
 
 
 def test_absent_backend_alerts_and_a_healthy_fleet_on_lte_does_not(world):

@@ -1,4 +1,4 @@
-// Shows the status page for test_status_page.py. Each input line is a command as a JSON array, and gets one reply.
+// Shows a page, usually the status page, for browser.py. Each input line is a command as a JSON array, and gets one reply.
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { chromium } from "playwright-core";
