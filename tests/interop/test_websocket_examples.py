@@ -8,15 +8,18 @@ import sys
 
 from mqtt import clients as mqtt
 from websocket import ROOT, raw
+from websocket.browser import open_page
 from websocket.clients import PYTHON, Gateway, example, jwt, node, node_modules, run, text, type_lines
 
 import lab
 import lib
 import machine
 import manual
+import test_manual
 
 CHAT = ROOT / "deploy" / "examples" / "chat"
-PAGE = manual.block("<!doctype html>")
+PAGE = manual.block("<title>News</title>")
+FLEET_PAGE = manual.block("<title>Fleet</title>")
 
 
 def test_chat_page_survives_a_killed_relay(world):
@@ -73,6 +76,49 @@ def test_page_of_the_manual_survives_a_restart_and_an_expired_token(world):
         type_lines(browser, "done")
     browser.ends(0)
     assert gateway.stored("news") == ["first", "<b>outage</b>", "restarted", "expired", "renewed"]
+
+
+def test_page_of_the_manual_shows_a_fleets_positions_with_their_true_age(world):
+    """Only the relays' clocks move, so the browser's is wrong too."""
+    def wait_row(name, *cells):
+        page("wait", f"tr:has(td:text-is('{name}'))" + "".join(f":has(td:text-is('{cell}'))" for cell in cells), "")
+
+    clock = machine.control(world)
+    server, vehicle = test_manual.depot_and_vehicle(world)
+    depot, car = test_manual.follow(["Start the depot", "Start a vehicle"], server, vehicle)
+    server.run(manual.block("--as billing").splitlines()[1])
+    server.run('twofold enroll "$(twofold invite car8 --group cars)" --as car8 -i car8.key\n'
+               "twofold pub car8 cars/car8/gps '<img src=x>'")
+    vehicle.run("twofold pub local up/gps 52.4,13.3; twofold pub local up/gps 52.5,13.4")
+    server.run("twofold sub billing cars/car7/gps --from first -n 2 --wait-for-channel")
+    test_manual.stop_all([car, depot])
+    clock.passed_s += 3 * machine.HOUR
+
+    server.run(manual.block("user:map"))
+    assert server.run("twofold check -c depot.conf 2>&1") == "depot.conf: ok\n"
+    depot = server.keep_running("twofold relay -c depot.conf --print-uri")
+    server.keep_running(manual.block("> map/token"))
+    server.save("map/index.html", FLEET_PAGE)
+    page = open_page(world, 8000, lambda command: [*server.enter, *command])
+    wait_row("car7", "52.5,13.4", "3 h", "connected")
+    wait_row("car8", "<img src=x>", "3 h")
+    assert page("count", "img") == 0
+
+    depot.kill()
+    wait_row("car7", "52.5,13.4", "reconnecting")
+    car = vehicle.keep_running("twofold relay -c vehicle.conf --print-uri")
+    vehicle.run("twofold pub local up/gps tunnel")
+    test_manual.stop_all([car])
+    clock.passed_s += 2 * machine.DAY  # beyond the token's lifetime
+    server.keep_running("twofold relay -c depot.conf --print-uri")
+    vehicle.keep_running("twofold relay -c vehicle.conf --print-uri")
+    wait_row("car7", "52.5,13.4", "the token has expired")
+    server.run(manual.block("> map/token").splitlines()[2])
+    wait_row("car7", "tunnel", "2 d", "connected")
+    page("screenshots", "positions")
+    vehicle.run("twofold pub local up/gps 52.6,13.5")
+    page("wait", "tr:has(td:text-is('52.6,13.5')) td:text-matches('^[0-9]+ s$')", "")
+    page("close")
 
 
 @lib.long
@@ -152,11 +198,12 @@ def test_javascript_passes_eslint_and_tsc(world):
     shutil.copytree(CHAT, world.path("chat"))
     shutil.copytree(ROOT / "tests/interop/second_client", world.path("second_client"))
     example(world, "js", "client.mjs")
-    world.write("chat/manual.js", re.search(r"<script.*?>(.*)</script>", PAGE, re.S)[1])
+    for name, page in ("manual", PAGE), ("fleet", FLEET_PAGE):
+        world.write(f"chat/{name}.js", re.search(r"<script.*?>(.*)</script>", page, re.S)[1])
     shutil.copy(ROOT / "node/admin/page/status.js", world.folder)
     shutil.copy(ROOT / "tests/interop/mqtt/load.mjs", world.folder)
     tsc = "tsc --noEmit --checkJs --strict --skipLibCheck --target es2022 --module es2022"
-    for_browser = tsc + " --moduleDetection force chat/chat.js chat/manual.js status.js"
+    for_browser = tsc + " --moduleDetection force chat/chat.js chat/manual.js chat/fleet.js status.js"
     for_node = tsc + " --moduleResolution bundler " + mqtt_example(world)
     for script in CHAT.parent.glob("*.mjs"):  # mqtt brings the types of Node.js
         for_node += " " + shutil.copy(script, world.path("mqtt"))
