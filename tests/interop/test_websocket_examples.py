@@ -80,8 +80,8 @@ def test_page_of_the_manual_survives_a_restart_and_an_expired_token(world):
 
 def test_page_of_the_manual_shows_a_fleets_positions_with_their_true_age(world):
     """Only the relays' clocks move, so the browser's is wrong too."""
-    def wait_row(name, *cells):
-        page("wait", f"tr:has(td:text-is('{name}'))" + "".join(f":has(td:text-is('{cell}'))" for cell in cells), "")
+    def wait_row(*cells):
+        page("wait", "tr:has(" + " + ".join(f"td:text-is('{cell}')" if cell else "td:empty" for cell in cells) + ")", "")
 
     clock = machine.control(world)
     server, vehicle = test_manual.depot_and_vehicle(world)
@@ -100,21 +100,21 @@ def test_page_of_the_manual_shows_a_fleets_positions_with_their_true_age(world):
     server.keep_running(manual.block("> map/token"))
     server.save("map/index.html", FLEET_PAGE)
     page = open_page(world, 8000, lambda command: [*server.enter, *command])
-    wait_row("car7", "52.5,13.4", "3 h", "connected")
-    wait_row("car8", "<img src=x>", "3 h")
+    wait_row("car7", "52.5,13.4", "3 h", "")
+    wait_row("car8", "<img src=x>", "3 h", "")
     assert page("count", "img") == 0
 
     depot.kill()
-    wait_row("car7", "52.5,13.4", "reconnecting")
+    wait_row("car7", "52.5,13.4", "3 h", "no connection to the depot")
     car = vehicle.keep_running("twofold relay -c vehicle.conf --print-uri")
     vehicle.run("twofold pub local up/gps tunnel")
     test_manual.stop_all([car])
     clock.passed_s += 2 * machine.DAY  # beyond the token's lifetime
     server.keep_running("twofold relay -c depot.conf --print-uri")
     vehicle.keep_running("twofold relay -c vehicle.conf --print-uri")
-    wait_row("car7", "52.5,13.4", "the token has expired")
+    wait_row("car7", "52.5,13.4", "3 h", "the token has expired")
     server.run(manual.block("> map/token").splitlines()[2])
-    wait_row("car7", "tunnel", "2 d", "connected")
+    wait_row("car7", "tunnel", "2 d", "")
     page("screenshots", "positions")
     vehicle.run("twofold pub local up/gps 52.6,13.5")
     page("wait", "tr:has(td:text-is('52.6,13.5')) td:text-matches('^[0-9]+ s$')", "")
