@@ -123,7 +123,7 @@ def test_page_lists_a_fleet_by_pages_and_states(world):
     page("wait", "#tiles", "Vehicles connected1 of 1")
     page("wait", "#fleet [data-show='']", "1 vehicle")
     page("wait", "#fleet h2:text('Other enrolled peers') + .card", "van1")
-    page("wait", "#fleet [data-label=Uplinks]", "uplink 0: ")
+    page("wait", "#fleet [data-label=Uplinks]", "#0 free: ")
     page("screenshots", "fleet")
 
     page("click", "#fleet [data-show=offline]")

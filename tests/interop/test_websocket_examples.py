@@ -81,7 +81,8 @@ def test_page_of_the_manual_survives_a_restart_and_an_expired_token(world):
 def test_page_of_the_manual_shows_a_fleets_positions_with_their_true_age(world):
     """Only the relays' clocks move, so the browser's is wrong too."""
     def wait_row(*cells):
-        page("wait", "tr:has(" + " + ".join(f"td:text-is('{cell}')" if cell else "td:empty" for cell in cells) + ")", "")
+        in_order = " + ".join(f"td:text-is('{cell}')" if cell else "td:empty" for cell in cells)
+        page("wait", f"tr:has({in_order})", "")
 
     clock = machine.control(world)
     server, vehicle = test_manual.depot_and_vehicle(world)
