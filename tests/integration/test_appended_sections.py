@@ -14,7 +14,7 @@ RIGHTS = "read = group:ops\nwrite = group:ops\nmanage = group:ops\n"
 FLEET = [("cars/car7/secret", "cars/car7/secret", "cars/car7/x"), ("cars/{peer}/gps", "cars/car8/gps", "cars/car8/x"),
          ("cars/*/door", "cars/car9/door", "cars/car9/x"), ("cmd/car7", "cmd/car7", "cmd/car8")]
 GROUP = [("to/bob", "to/bob", "to/cyd"), ("all/salaries", "all/salaries", "all/chat"), ("leads/*", "leads/a", "other")]
-VEHICLE = [("up/v*", "up/voice", "other"), ("up/video", "up/video", "up/gps")]
+VEHICLE = [("up/v*", "up/voice", "ops/other"), ("up/video", "up/video", "up/gps")]
 CASES = {"depot": FLEET, "mqtt-depot": FLEET[3:], "vehicle": VEHICLE, "mqtt-vehicle": VEHICLE,
          "group-relay": [("board", "board", None)], "member": GROUP, "robot": GROUP, "keeper": GROUP}
 

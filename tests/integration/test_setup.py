@@ -264,6 +264,15 @@ def test_vehicle_keeps_undelivered_messages_and_bounds_delivered_ones(world):
         until(lambda channel=channel: info(world, car.uri, channel), lambda found: 0 < found["bytes"] < 2**21)
 
 
+def test_vehicle_refuses_a_channel_until_it_has_a_section(world):
+    car = Node(world, "car7", "vehicle", start_depot(world).invite("cars"))
+    assert "up/*" in world.twofold("pub", car.uri, "sensors/door", "open").ends(REFUSED)[1]
+    with open(car.config, "a", encoding="utf-8") as file:
+        file.write('[channel "sensors/*"]\n')
+    car.command("reload").succeeds()
+    release_examples.check_passes(world, car, "sensors/door", car, "sensors/door")
+
+
 def test_new_vehicle_skips_earlier_commands_for_all_and_a_parked_one_does_not(world):
     def start_vehicle(number):
         car = Node(world, f"car{number}", "vehicle", depot.invite("cars"))

@@ -67,7 +67,8 @@ def examples(world):
         text = text.replace("TICKET", ticket).replace("/etc/twofold/", "")
         text = re.sub(r"(?m)^data = .*\n", "", text)
         return text if "\nname = " in text else text + "[node]\nname = a\n"
-    return {name: fill_in(manual.example(name)) for name in EXAMPLES}
+    modem = "--modem", "ww*"
+    return {name: fill_in(manual.example(name, *(modem if "vehicle" in name else ()))) for name in EXAMPLES}
 
 
 def findings(world, text, status=OK):

@@ -529,9 +529,8 @@ def test_vehicle_of_the_manual_leaves_a_tenth_of_its_card_free(world):
     with machine.mounted(world, "-o", "loop", world.path("image")):
         fleet = Fleet(world, "")
         fleet.car.stop()
-        text = manual.example("vehicle")
-        lines = [line for line in text.splitlines() if not line.startswith("options")]  # it has no such uplinks
-        fleet.car.configure("\n".join(lines).replace("TICKET", fleet.ticket).replace("[node]", "[node]\nname = car7"))
+        text = manual.example("vehicle", "--ticket", fleet.ticket)
+        fleet.car.configure(text.replace("[node]", "[node]\nname = car7"))
         fleet.car.start()
         camera = world.pub(fleet.car.uri, "up/cam", stdin=subprocess.PIPE).process.stdin
         with least_free(world.path("disk")) as least:
