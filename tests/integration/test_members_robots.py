@@ -277,4 +277,13 @@ def test_video_of_the_manual_arrives_whole(site):
     assert frames("received.ts")[:200] == frames("clip.mp4")[:200] != []  # the receiver discards its buffer at the end
 
 
+@on_site(example="robot")
+def test_member_pulls_into_a_channel_that_nobody_may_write(site):
+    a, b = site.add("a", "b")
+    b.reload(b.config.replace('[channel "*"]\n', '[channel "*"]\nwrite = none\n'))
+    a.publish("all/news", "hello")
+    assert b.client("sub", "from/*", "--from", "first", "-n", "1", "-H").ends(OK)[0] == b"from/a/news\thello\n"
+    assert "add a [channel] section" in b.client("pub", "from/a/news", "forged").ends(REFUSED)[1]
+
+
 lib.main(globals())
