@@ -18,8 +18,10 @@ import zipfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-CMAKE_LISTS = HERE.parent.parent / "CMakeLists.txt"
+ROOT = HERE.parent.parent
+CMAKE_LISTS = ROOT / "CMakeLists.txt"
 BUNDLED = "twofold/libtwofold.so.0"
+PROGRAMS = "twofold", "twofold-lab"
 
 
 def _version() -> str:
@@ -65,31 +67,13 @@ def _write_wheel(directory: str, files: dict[str, bytes], platform: str = "any")
     return name
 
 
-def _has_library() -> bool:
-    """True if the user has named a library, or if the installed one is recent enough."""
-    probe = [sys.executable, "-B", "-c", "import sys; sys.path.insert(0, sys.argv[1]); import twofold", str(HERE)]
-    return bool(os.environ.get("TWOFOLD_LIBRARY")) or subprocess.run(probe, capture_output=True).returncode == 0
-
-
-def _compile_library() -> bytes:
-    packages = " ".join(re.findall(r"(?m)^tf_require\(\w+ (\S+)", CMAKE_LISTS.read_text()))
-    with tempfile.TemporaryDirectory() as build:
-        configure = ["cmake", "-S", str(CMAKE_LISTS.parent), "-B", build, "-DTF_PROGRAMS=OFF", "-DCMAKE_SKIP_RPATH=ON"]
-        if not shutil.which("cmake") or subprocess.run(configure).returncode != 0:
-            raise SystemExit("libtwofold is not installed, and building it needs GCC 16 and CMake 4.4 in PATH, "
-                             "and these packages on Debian 12:\n"
-                             f"  apt-get install build-essential pkg-config {packages}")
-        jobs = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)))
-        subprocess.run(["cmake", "--build", build, "--target", "twofold_shared", "-j", jobs], check=True)
-        return Path(build, "libtwofold.so").read_bytes()
-
-
-def _write_release_wheel(directory: str, platform: str, library: str, release: str) -> str:
+def _write_full_wheel(directory: str, platform: str, library: str, release: str) -> str:
+    """The folder `release` has the programs, their man pages, large_file.py and the licenses."""
     stem = f"twofold-{_version()}"
     files = {**_read(), BUNDLED: Path(library).read_bytes(),
              f"{stem}.data/data/share/man/man5/twofold.conf.5": Path(release, "twofold.conf.5").read_bytes()}
     files[f"{stem}.data/data/share/doc/twofold/examples/large_file.py"] = Path(release, "large_file.py").read_bytes()
-    for program in "twofold", "twofold-lab":
+    for program in PROGRAMS:
         files[f"{stem}.data/scripts/{program}"] = Path(release, program).read_bytes()
         files[f"{stem}.data/data/share/man/man1/{program}.1"] = Path(release, program + ".1").read_bytes()
     for path in sorted(Path(release, "licenses").iterdir()):
@@ -97,11 +81,61 @@ def _write_release_wheel(directory: str, platform: str, library: str, release: s
     return _write_wheel(directory, files, platform)
 
 
+def _has_library() -> bool:
+    """True if the installed library is recent enough."""
+    probe = [sys.executable, "-B", "-c", "import sys; sys.path.insert(0, sys.argv[1]); import twofold", str(HERE)]
+    return subprocess.run(probe, capture_output=True).returncode == 0
+
+
+def _has_programs() -> bool:
+    """Those of an earlier wheel do not count, because pip is about to remove them."""
+    of_pip = {os.path.realpath(path) for path in (sysconfig.get_path("scripts"),
+                                                  sysconfig.get_path("scripts", "posix_user"))}
+    folders = [folder for folder in os.get_exec_path() if os.path.realpath(folder) not in of_pip]
+    return all(shutil.which(program, path=os.pathsep.join(folders)) for program in PROGRAMS)
+
+
+def _configure(build: Path) -> bool:
+    """False if a tool or a package is missing. As in a release's wheel, the relay has no PostgreSQL support."""
+    options = "-DTF_TESTS=OFF", "-DTF_POSTGRES=OFF", "-DCMAKE_SKIP_RPATH=ON"
+    command = ["cmake", "-S", str(ROOT), "-B", str(build), *options]
+    return shutil.which("cmake") is not None and subprocess.run(command).returncode == 0
+
+
+def _requirements() -> str:
+    packages = " ".join(re.findall(r"(?m)^ *tf_require\w*\(\w+ (lib\S+-dev)", CMAKE_LISTS.read_text()))
+    return ("GCC 16 and CMake 4.4 in PATH, and these packages on Debian 12:\n"
+            f"  apt-get install build-essential pkg-config {packages}")
+
+
+def _compile(build: Path) -> Path:
+    """Returns a folder for _write_full_wheel."""
+    jobs = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)))
+    subprocess.run(["cmake", "--build", str(build), "-j", jobs, "--target", "twofold_shared", *PROGRAMS], check=True)
+    release = build / "wheel"
+    (release / "licenses").mkdir(parents=True)
+    shutil.copy(ROOT / "LICENSE", release / "licenses/twofold")
+    for path in (build / "node/twofold", build / "tests/harness/twofold-lab", ROOT / "deploy/examples/large_file.py",
+                 *ROOT.glob("deploy/man/twofold*")):
+        shutil.copy(path, release)
+    return release
+
+
 def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
-    if not CMAKE_LISTS.exists() or _has_library():  # a source archive has only the Python files
+    """Compiles the library and the programs, unless the machine has them or the user has named a library."""
+    is_source_archive = not CMAKE_LISTS.exists()  # it has only the Python files
+    if is_source_archive or os.environ.get("TWOFOLD_LIBRARY") or (_has_library() and _has_programs()):
         return _write_wheel(wheel_directory, _read())
-    platform = re.sub(r"[-.]", "_", sysconfig.get_platform())
-    return _write_wheel(wheel_directory, {**_read(), BUNDLED: _compile_library()}, platform)
+    with tempfile.TemporaryDirectory() as folder:
+        build = Path(folder)
+        if _configure(build):
+            release = _compile(build)
+            platform = re.sub(r"[-.]", "_", sysconfig.get_platform())
+            return _write_full_wheel(wheel_directory, platform, str(build / "libtwofold.so"), str(release))
+    if not _has_library():
+        raise SystemExit(f"libtwofold is not installed, and building it needs {_requirements()}")
+    print(f"twofold and twofold-lab are left out, because building them needs {_requirements()}", file=sys.stderr)
+    return _write_wheel(wheel_directory, _read())
 
 
 def build_editable(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
@@ -119,4 +153,4 @@ def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
 
 
 if __name__ == "__main__":
-    print(_write_wheel(sys.argv[1], _read()) if len(sys.argv) == 2 else _write_release_wheel(*sys.argv[1:]))
+    print(_write_wheel(sys.argv[1], _read()) if len(sys.argv) == 2 else _write_full_wheel(*sys.argv[1:]))

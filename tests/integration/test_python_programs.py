@@ -1,7 +1,10 @@
 """Python programs as processes: installation, the examples through outages, Ctrl-C, exit and fork."""
+# needs all cores
 import json
+import os
 import pathlib
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -13,10 +16,12 @@ import machine
 import manual
 import mesh
 import reloading
+import test_manual
 from python_package import ROOT, SOURCE, start
 
 DEBIAN_PYTHON = "/usr/bin/python3"
 VERSION = re.search(r"project\(twofold VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text())[1]
+PROGRAMS = "twofold", "twofold-lab"
 PLAIN = {"LD_PRELOAD": "", "PYTHONPATH": ""}
 
 
@@ -63,18 +68,100 @@ def test_wheel_installs_from_a_file_and_runs_the_manual(world):
     check_manual_programs(world, env={"PYTHONPATH": world.path("site")})
 
 
-@lib.long
-def test_package_installs_from_git_and_from_a_source_archive(world):
-    clone = copy_source(world)  # not world.clone(): pip's partial clone of a shallow repository makes git recurse
+def make_repository(world):
+    """The working tree without the tests. Not world.clone(): pip's partial clone of a shallow one makes git recurse."""
+    for name in ".cmake", "dedup", "deploy", "handshake", "node", "paths", "proto":
+        shutil.copytree(ROOT / name, world.path("clone/" + name), symlinks=True,
+                        ignore=shutil.ignore_patterns("node_modules", "target", "__pycache__"))
+    for name in "CMakeLists.txt", "LICENSE", "README.md":
+        shutil.copy(ROOT / name, world.path("clone"))
     for command in (["init"], ["add", "."], ["commit", "-m", "Import"]):
-        subprocess.run(["git", "-c", "user.name=test", "-c", "user.email=test@example.org", *command], cwd=clone,
-                       env=world.env, check=True, capture_output=True)
-    subprocess.run([DEBIAN_PYTHON, "-m", "venv", "--without-pip", world.path("venv")], check=True)
-    python = world.path("venv/bin/python")
-    pip(world, "--python", python, "install", f"git+file://{clone}#subdirectory=deploy/python")
-    archive = build(world, clone + "/deploy/python", "build_sdist").succeeds().decode().strip()
+        subprocess.run(["git", "-c", "user.name=test", "-c", "user.email=test@example.org", *command],
+                       cwd=world.path("clone"), env=world.env, check=True, capture_output=True)
+    return world.path("clone")
+
+
+def stand_in_for_cmake(world, script):
+    """Returns a PATH with it."""
+    os.makedirs(world.path("tools"), exist_ok=True)
+    os.chmod(world.write("tools/cmake", f"#!/bin/sh -e\n{script}\n"), 0o755)
+    return world.path("tools") + ":/usr/bin:/bin"
+
+
+def build_without_sanitizers():
+    """tests/run has one beside each build with sanitizers."""
+    if not test_manual.sanitizer_flags():
+        return os.environ["TF_BUILD"]
+    return os.path.join(os.environ.get("TF_OUT", ROOT / "build"), "release")
+
+
+def copy_instead_of_compiling(world):
+    build_folder = shlex.quote(build_without_sanitizers())
+    return stand_in_for_cmake(world, f'[ "$1" = --build ] || exit 0\ncd {build_folder}\n'
+                                     'cp --parents libtwofold.so node/twofold tests/harness/twofold-lab "$2"')
+
+
+def check_readme_after_pip_install(world, path):
+    """pip gets this PATH. Afterwards, only the virtual environment has any part of twofold."""
+    test_manual.require("git")
+    if start(world, "-c", "import pip, pytest", python=DEBIAN_PYTHON, env=PLAIN).wait():
+        raise lib.Skip("python3-pip or python3-pytest is not installed")
+    if start(world, "-c", "import twofold", env={"TWOFOLD_LIBRARY": "", "LD_PRELOAD": ""}).wait() == lib.OK:
+        raise lib.Skip("libtwofold is installed")
+    user = test_manual.Machine(world, "user")
+    user.env = {name: value for name, value in user.env.items() if not name.startswith(("TWOFOLD", "PYTHON", "LD_"))}
+    user.env.update(PATH=path, PIP_NO_INDEX="1")
+    clone = make_repository(world)
+    user.run(f"{DEBIAN_PYTHON} -m venv --without-pip --system-site-packages venv")  # for Debian's pip and pytest
+    install = manual.block("git+REPOSITORY").replace("REPOSITORY", "file://" + clone)
+    user.run(install.replace("venv/bin/pip", "venv/bin/python -m pip --isolated"))
     shutil.rmtree(clone)
-    check_manual_programs(world, python=python, env={"PYTHONPATH": ""})
+    user.env["PATH"] = user.home + "/venv/bin:/usr/bin:/bin:/usr/sbin"
+    assert user.run("command -v twofold twofold-lab").split() == [f"{user.home}/venv/bin/{name}" for name in PROGRAMS]
+    assert os.path.exists(user.home + "/venv/share/man/man1/twofold.1")
+    test_manual.follow(["Send a message", "Use it from Python", "How it works", "Test your program"], user,
+                       skip=("twofold ping",), values={"PYTHONPATH=deploy/python ": ""})
+    assert {"hello.py", "drop.py", "test_tunnel.py"} <= set(os.listdir(user.home))
+
+
+def test_pip_install_from_git_alone_runs_the_readme(world):
+    check_readme_after_pip_install(world, copy_instead_of_compiling(world))
+
+
+@lib.long
+def test_pip_compiles_the_library_and_the_programs(world):
+    check_readme_after_pip_install(world, os.environ["PATH"])
+
+
+test_pip_compiles_the_library_and_the_programs.hang = 3600
+
+
+def test_wheel_has_what_the_machine_lacks(world):
+    def build_with(path, library_folder=""):
+        env = {**PLAIN, "PYTHONPATH": str(SOURCE), "TWOFOLD_LIBRARY": "", "LD_LIBRARY_PATH": library_folder,
+               "PATH": path, "PYTHONUSERBASE": world.path("base")}
+        return start(world, "-B", "-c", "import backend; print(backend.build_wheel('.'))", env=env)
+
+    def has_programs(program):
+        names = zipfile.ZipFile(world.path(program.ends(lib.OK)[0].decode().strip())).namelist()
+        return f"twofold-{VERSION}.data/scripts/twofold-lab" in names
+
+    installed = build_without_sanitizers()
+    for folder in "system", "base/bin":
+        os.makedirs(world.path(folder))
+        for name in PROGRAMS:
+            os.chmod(world.write(f"{folder}/{name}", ""), 0o755)
+    path = copy_instead_of_compiling(world)
+    assert not has_programs(build_with(f"{world.path('system')}:{path}", installed))
+    assert has_programs(build_with(f"{world.path('base/bin')}:{path}", installed))  # those of an earlier wheel
+    without_compiler = build_with(stand_in_for_cmake(world, "exit 1"), installed)
+    assert not has_programs(without_compiler) and "libjansson-dev libwslay-dev" in without_compiler.err.text()
+
+
+@lib.long
+def test_source_archive_gives_a_wheel_without_the_library(world):
+    archive = build(world, copy_source(world) + "/deploy/python", "build_sdist").succeeds().decode().strip()
+    shutil.rmtree(world.path("checkout"))
     pip(world, "wheel", archive)
     assert zipfile.is_zipfile(world.path(f"twofold-{VERSION}-py3-none-any.whl"))
 

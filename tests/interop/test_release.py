@@ -309,8 +309,7 @@ def test_wheels_export_only_twofold_and_need_only_the_glibc_of_their_tag(world: 
         assert max(map(int, re.findall(r"@GLIBC_2\.(\d+)", symbols))) == 34
 
 
-def test_pip_names_the_missing_packages_and_then_builds_the_library(world: lib.World) -> None:
-    program = static_program(world, "amd64")
+def test_pip_names_the_missing_packages_and_then_builds_twofold(world: lib.World) -> None:
     finish(bootstrap(world, *TRUST, "--include=python3-venv,git"))
     shutil.copy("/etc/hosts", world.path("root/etc"))
     shutil.copytree(world.clone(), world.path("root/root/source"), ignore=shutil.ignore_patterns(".git", "tests"))
@@ -321,12 +320,11 @@ def test_pip_names_the_missing_packages_and_then_builds_the_library(world: lib.W
     install = manual.block("git+REPOSITORY").replace("REPOSITORY", "file:///root/source")
     refusal = run("exec 2>&1\n" + install, 1)
     advice = re.findall(r"apt-get install .*", refusal)[0]
-    assert "GCC 16 and CMake 4.4" in refusal and "jansson" not in advice
+    assert "GCC 16 and CMake 4.4" in refusal and "libpq" not in advice
     install_toolchain(world, "source")
     run(f"{advice} -y --no-install-recommends\n{install}rm -r source /usr/local/lib/twofold-toolchain")
-    shutil.copy(program[0], world.path("root"))
-    enter = ["chroot", world.path("root")]
-    check_readme_in_python(Machine(world, "server"), [*enter, "/twofold"], [*enter, "/root/venv/bin/python"])
+    twofold, python = (["chroot", world.path("root"), "/root/venv/bin/" + name] for name in ("twofold", "python"))
+    check_readme_in_python(Machine(world, "server"), twofold, python)
 
 
 lib.HANG = 6600  # the first test that runs builds for three architectures
