@@ -96,9 +96,13 @@ void files_write_vehicle(const vehicle *v)
     read_example(&out, TF_EXAMPLES "/vehicle.conf");
     set(&out, "node", "name = car%u", v->name);
     set(&out, "peer \"depot\"", "ticket = %s", v->ticket);
-    const char *second = HAS(setup, UNMETERED) ? ",wwan0" : ",wwan0&metered=wwan0";
-    set(&out, "peer \"depot\"", "options = keepalive=60s&uplinks=wlan0%s%s%s", HAS(setup, ONE_UPLINK) ? "" : second,
-        HAS(setup, BOND) ? "&bond=yes" : "", HAS(setup, COMPRESS) ? "&compress=yes" : "");
+    if ((setup & (BIT(ONE_UPLINK) | BIT(UNMETERED) | BIT(COMPRESS))) != 0) {
+        const char *second = HAS(setup, UNMETERED) ? ",wwan0" : ",wwan0&metered=wwan0";
+        set(&out, "peer \"depot\"", "options = uplinks=wlan0%s%s%s", HAS(setup, ONE_UPLINK) ? "" : second,
+            HAS(setup, BOND) ? "&bond=yes" : "", HAS(setup, COMPRESS) ? "&compress=yes" : "");
+    } else { /* as printed with --uplinks and --modem */
+        set(&out, "peer \"depot\"", "options = keepalive=60s&uplinks=wlan0,wwan0&metered=wwan0");
+    }
     add(&out, "bridge \"fleet\"", "push = parts/* cars/{self}/parts");
     set(&out, "mqtt", "anonymous = yes");
     unset(&out, "channel \"*\"", "write"); /* with any rule in the file, MQTT clients would need rights */
