@@ -4,6 +4,9 @@
 
 #include "node/cli/report.h"
 #include "node/runtime/peer.h"
+#include "node/runtime/vias.h"
+
+#define QUERIES_AT_ONCE 64u
 
 typedef struct printer {
     tf_cli *cli;
@@ -18,6 +21,56 @@ uint64_t tf_cat_relay_time(const tf_cli *cli)
     return (uint64_t)(clock != NULL && clock->is_known ? tf_session_clock_read(clock, tf_edge_now())
                                                        : tf_edge_wall_ms());
 }
+
+/* -- removed vehicles ---------------------------------------------------------------------------------------------- */
+
+typedef struct name_query {
+    tf_outcomes *outcomes;
+    const char *name;
+    tf_pipe *pipe; /* NULL: it has ended */
+} name_query;
+
+static void on_answer(void *user, tf_pipe *pipe)
+{
+    name_query *query = user;
+    const tf_pipe_info info = tf_pipe_get_info(pipe);
+    if (!info.input_ended && info.state != TF_PIPE_FAILED) {
+        return;
+    }
+    if (tf_slice_eq(info.code, tf_slice_str("not_found"))) {
+        tf_outcomes_mark_removed(query->outcomes, query->name);
+    }
+    tf_pipe_free(pipe);
+    query->pipe = NULL;
+}
+
+/* A removed vehicle's channels stay. One that the relay does not answer for counts as present. */
+static int find_removed(const tf_cli *cli, tf_outcomes *outcomes)
+{
+    name_query queries[QUERIES_AT_ONCE] = {};
+    size_t position = 0;
+    for (bool is_waiting = true; is_waiting && tf_cli_stop_code(cli) == TF_EXIT_OK;) {
+        is_waiting = false;
+        for (name_query *query = queries; query < queries + QUERIES_AT_ONCE; query++) {
+            if (query->pipe == NULL) {
+                *query = (name_query){.outcomes = outcomes, .name = tf_outcomes_next_peer(outcomes, &position)};
+            }
+            if (query->pipe == NULL && query->name != NULL) {
+                query->pipe = tf_peer_ask_key(cli->peer, query->name, &(tf_pipe_handler){on_answer, query});
+            }
+            is_waiting |= query->pipe != NULL;
+        }
+        if (is_waiting) {
+            tf_node_run(cli->node, TF_SECOND);
+        }
+    }
+    for (size_t i = 0; i < QUERIES_AT_ONCE; i++) {
+        tf_pipe_free(queries[i].pipe);
+    }
+    return tf_cli_stop_code(cli);
+}
+
+/* -- rows ---------------------------------------------------------------------------------------------------------- */
 
 static void print_json(const tf_outcome *row)
 {
@@ -58,16 +111,15 @@ static bool print_row(void *ctx, const tf_outcome *row)
         p->code = broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
         return false;
     }
-    if (p->cli->interrupted || tf_edge_now() >= tf_cli_deadline(p->cli)) {
-        p->code = p->cli->interrupted ? TF_EXIT_INTERRUPTED : TF_EXIT_TIMEOUT;
-        return false;
-    }
-    return --p->rows_left > 0;
+    p->code = tf_cli_stop_code(p->cli);
+    return p->code == TF_EXIT_OK && --p->rows_left > 0;
 }
 
 int tf_cat_print_outcomes(tf_cli *cli, tf_outcomes *outcomes, uint64_t count)
 {
-    printer p = {.cli = cli, .rows_left = count != 0 ? count : UINT64_MAX};
-    tf_outcomes_visit(outcomes, tf_cat_relay_time(cli), print_row, &p);
+    printer p = {.cli = cli, .rows_left = count != 0 ? count : UINT64_MAX, .code = find_removed(cli, outcomes)};
+    if (p.code == TF_EXIT_OK) {
+        tf_outcomes_visit(outcomes, tf_cat_relay_time(cli), print_row, &p);
+    }
     return p.code;
 }

@@ -1,4 +1,4 @@
-/* cat --results: the rows that it prints. */
+/* cat --results: asks the relay for its time and its peers, and prints the rows. */
 #ifndef TF_NODE_CLI_CAT_RESULTS_H
 #define TF_NODE_CLI_CAT_RESULTS_H
 

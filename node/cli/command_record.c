@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "node/base/bridge_id.h"
+#include "node/base/name.h"
 
 #define BODY_MAX 65536u /* another program's record may have further fields */
 #define EXIT_MAX 255
@@ -48,10 +49,10 @@ tf_slice tf_command_record_write(const tf_command_record *record, char out[TF_CO
     char hash[TF_BRIDGE_HASH_DIGITS + 1];
     (void)snprintf(hash, sizeof(hash), "%016" PRIx64, record->source_hash);
     json_t *object =
-        json_pack("{s:o*, s:o*, s:o*, s:s*, s:s, s:o*, s:o*}", "seq", nonzero(record->seq), "source_seq",
+        json_pack("{s:o*, s:o*, s:o*, s:s*, s:s, s:o*, s:s*}", "seq", nonzero(record->seq), "source_seq",
                   nonzero(record->source_seq), "source_time", nonzero(record->source_time_ms), "source_hash",
                   record->source_hash != 0 ? hash : NULL, "state", state_names[record->state], "exit",
-                  nonzero(record->exit), "follows_durable", record->follows_durable ? json_true() : NULL);
+                  nonzero(record->exit), "follows", record->follows[0] != '\0' ? record->follows : NULL);
     const size_t len = json_dumpb(object, out, TF_COMMAND_RECORD_MAX, JSON_COMPACT);
     json_decref(object);
     TF_ASSERT(len <= TF_COMMAND_RECORD_MAX);
@@ -78,26 +79,26 @@ static bool read_fields(json_t *object, tf_command_record *out)
 {
     const char *state = NULL;
     const char *hash = NULL;
+    const char *follows = NULL;
     json_int_t seq = 0;
     json_int_t source_seq = 0;
     json_int_t source_time = 0;
     json_int_t status = 0;
-    int follows_durable = 0;
-    if (json_unpack(object, "{s:s, s?I, s?I, s?I, s?s, s?I, s?b}", "state", &state, "seq", &seq, "source_seq",
-                    &source_seq, "source_time", &source_time, "source_hash", &hash, "exit", &status, "follows_durable",
-                    &follows_durable) != 0) {
+    if (json_unpack(object, "{s:s, s?I, s?I, s?I, s?s, s?I, s?s}", "state", &state, "seq", &seq, "source_seq",
+                    &source_seq, "source_time", &source_time, "source_hash", &hash, "exit", &status, "follows",
+                    &follows) != 0) {
         return false;
     }
     if (seq < 0 || source_seq < 0 || source_time < 0 || status < 0 || status > EXIT_MAX ||
-        (hash != NULL && !is_hash(hash))) {
+        (hash != NULL && !is_hash(hash)) || (follows != NULL && !tf_cursor_name_is_valid(tf_slice_str(follows)))) {
         return false;
     }
     *out = (tf_command_record){.seq = (uint64_t)seq,
                                .source_seq = (uint64_t)source_seq,
                                .source_time_ms = (uint64_t)source_time,
                                .source_hash = hash != NULL ? strtoull(hash, NULL, 16) : 0,
-                               .exit = (unsigned)status,
-                               .follows_durable = follows_durable != 0};
+                               .exit = (unsigned)status};
+    (void)snprintf(out->follows, sizeof(out->follows), "%s", follows != NULL ? follows : "");
     return read_state(state, &out->state) && (out->state == TF_COMMAND_READY || seq > 0 || source_seq > 0);
 }
 

@@ -2,9 +2,10 @@
 #ifndef TF_NODE_CLI_COMMAND_RECORD_H
 #define TF_NODE_CLI_COMMAND_RECORD_H
 
+#include "proto/limits.h"
 #include "proto/types.h"
 
-#define TF_COMMAND_RECORD_MAX 256u
+#define TF_COMMAND_RECORD_MAX 320u
 
 typedef enum tf_command_state {
     TF_COMMAND_READY, /* an agent has started; the record is about no command */
@@ -24,9 +25,9 @@ typedef struct tf_command_record {
     uint64_t seq;        /* in the agent's channel */
     uint64_t source_seq; /* in the channel from which a bridge has pulled it; 0: it was not pulled */
     uint64_t source_time_ms;
-    uint64_t source_hash; /* of the bridge's client id; 0: not given */
-    unsigned exit;        /* of TF_COMMAND_FAILED */
-    bool follows_durable; /* of TF_COMMAND_READY: a durable subscriber has handled the earlier commands */
+    uint64_t source_hash;                 /* of the bridge's client id; 0: not given */
+    unsigned exit;                        /* of TF_COMMAND_FAILED */
+    char follows[TF_CURSOR_NAME_MAX + 1]; /* of TF_COMMAND_READY: the durable subscriber that was the agent, or "" */
 } tf_command_record;
 
 const char *tf_command_state_name(tf_command_state state);

@@ -5,6 +5,7 @@
 #include <xxhash.h>
 
 #include "node/base/bridge_id.h"
+#include "node/base/name.h"
 #include "node/sys/text.h"
 #include "proto/amounts.h"
 #include "proto/map.h"
@@ -48,6 +49,8 @@ typedef struct vehicle {
     size_t first_reported;  /* of the commands of the channel that is being visited; NONE: it has no report there */
     size_t last_reported;
     bool is_addressee;
+    bool has_unpushed_record; /* so its name need not be that of a peer */
+    bool is_removed;
 } vehicle;
 
 struct tf_outcomes {
@@ -250,6 +253,22 @@ bool tf_outcomes_needs_results(tf_outcomes *o, const char *channel)
     return v != NULL && (o->needs_all_vehicles || v->is_addressee);
 }
 
+const char *tf_outcomes_next_peer(const tf_outcomes *o, size_t *position)
+{
+    while (o->needs_all_vehicles && *position < o->vehicles.count) {
+        const vehicle *v = (const vehicle *)o->vehicles.items + (*position)++;
+        if (!v->has_unpushed_record && tf_peer_name_is_valid(tf_slice_str(v->name))) {
+            return v->name;
+        }
+    }
+    return NULL;
+}
+
+void tf_outcomes_mark_removed(tf_outcomes *o, const char *name)
+{
+    find_vehicle(o, tf_slice_str(name))->is_removed = true;
+}
+
 /* -- records ------------------------------------------------------------------------------------------------------- */
 
 /* A hash names a command exactly. Without one, its time serves, which a step of the clock can change. */
@@ -268,7 +287,7 @@ static void note_times(vehicle *v, const tf_activity *message, const tf_command_
     if (record->state == TF_COMMAND_READY && message->seq == 1 && pushed.seq <= 1) {
         v->began_ms = message->timestamp_ms;
     }
-    if (record->follows_durable) {
+    if (record->follows[0] != '\0') {
         v->incomplete_ms = tf_max(v->incomplete_ms, message->timestamp_ms);
     }
 }
@@ -282,6 +301,7 @@ static void note_sequence(tf_outcomes *o, vehicle *v, const tf_activity *message
         v->incomplete_ms = tf_max(v->incomplete_ms, message->timestamp_ms);
     }
     o->reading.pushed_seq = seq;
+    v->has_unpushed_record |= seq == 0;
 }
 
 /* An agent runs one command at a time, so a later start ends the earlier one. Its outcome may still follow. */
@@ -424,7 +444,8 @@ static bool visit_channel(tf_outcomes *o, const command_channel *channel, const 
         for (size_t at = 0; c->is_shown && goes_on && at < count; at++) {
             const vehicle *v = &vehicles[at];
             const bool has_begun = is_for_all(channel) && v->began_ms <= c->message.timestamp_ms;
-            if (v == addressee || v->first_reported <= i || has_begun) {
+            const bool has_left = v->is_removed && (v->first_reported == NONE || i > v->last_reported);
+            if (v == addressee || ((v->first_reported <= i || has_begun) && !has_left)) {
                 goes_on = visit_row(to, row, v, find_report(o, v, c), i);
             }
         }

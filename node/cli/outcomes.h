@@ -39,6 +39,12 @@ TF_MUST_CHECK tf_err tf_outcomes_add_results(tf_outcomes *outcomes, const char *
 bool tf_outcomes_needs_results(tf_outcomes *outcomes, const char *channel);
 TF_MUST_CHECK tf_err tf_outcomes_add_record(tf_outcomes *outcomes, const char *channel, const tf_activity *record);
 
+/* Iterates over the vehicles that would get rows for a shared channel, and whose names should be those of the relay's
+ * peers. *position starts at 0. NULL: no more. */
+const char *tf_outcomes_next_peer(const tf_outcomes *outcomes, size_t *position);
+/* The relay no longer has this peer, so it gets no more commands from shared channels. */
+void tf_outcomes_mark_removed(tf_outcomes *outcomes, const char *name);
+
 /* Visits the commands in order, and for each one the vehicles. `now_ms` is by the relay's clock. `visit` returns false
  * to stop. */
 void tf_outcomes_visit(tf_outcomes *outcomes, uint64_t now_ms, bool (*visit)(void *ctx, const tf_outcome *outcome),

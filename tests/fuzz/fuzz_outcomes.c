@@ -19,7 +19,7 @@ static void check_round_trip(tf_slice body)
     TF_ASSERT(tf_command_record_read(tf_command_record_write(&record, text), &again));
     TF_ASSERT(tf_command_record_matches(&record, &again) && record.source_hash == again.source_hash);
     TF_ASSERT(record.state == again.state && record.exit == again.exit);
-    TF_ASSERT(record.follows_durable == again.follows_durable);
+    TF_ASSERT(strcmp(record.follows, again.follows) == 0);
 }
 
 static bool count_row(void *ctx, const tf_outcome *row)

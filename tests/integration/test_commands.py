@@ -271,6 +271,11 @@ def check_all_is_for_the_vehicles_that_had_enrolled(world, store):
     parked.start()
     fleet.await_states("all", *["failed"] * 3, *["done"] * 4)
     assert new.ran() == [": now"] and parked.ran() == ["exit 4", ": now"]
+    fleet.depot.admin.command("peer", "rm", "car2").ends(lib.OK)
+    until(lambda: fleet.depot.names().count("car2") == 0)
+    fleet.send("all", ": after the removal")
+    assert [row["seq"] for row in fleet.rows("all") if row["vehicle"] == "car2"] == [2, 3]
+    assert [row["vehicle"] for row in fleet.rows("all", "--from", "4")] == ["car1", "car3", "car4"]
 
 
 def test_commands_that_a_replaced_card_had_fetched_are_unknown(world):
@@ -328,6 +333,70 @@ def test_first_start_continues_at_the_cursor_of_the_earlier_agent(world):
     fleet.await_states("cmd/car7", "unknown", "unknown", *["done"] * 4)
     cursors = json.loads(car.run("channel info", "cmd", "--json").succeeds())["cursors"]
     assert [cursor["name"] for cursor in cursors] == ["audit"]
+
+
+def test_earlier_agent_that_was_killed_delays_nothing(world):
+    """Its session, and so its subscription, outlasts it at the relay."""
+    fleet = Fleet(world)
+    car = Car(fleet, "car7")
+    fleet.send("cmd/car7", ": 1")
+    old = world.sub(car.uri, "cmd", "--durable", "agent", "--exec", car.script, key="old")
+    until(lambda: b'"next":2' in car.run("channel info", "cmd", "--json").ends(lib.OK)[0] if car.ran() else False)
+    old.kill()
+    fleet.send("cmd/car7", ": 2")
+    car.agent("-n", "1").ends(lib.OK)
+    car.run("pub", "cmd", ": stale", "--expires", "1ms").wait()
+    fleet.send("cmd/car7", ": 3", ": 4")
+    until(lambda: car.run("cat", "cmd").succeeds().endswith(b": 4\n"))
+    car.agent("-n", "2").ends(lib.OK)
+    assert car.ran() == [": 1", ": 2", ": 3", ": 4"]
+
+
+def test_earlier_agent_that_runs_again_shares_no_commands(world):
+    fleet = Fleet(world)
+    car = Car(fleet, "car7")
+
+    def old_agent(*options):
+        return world.sub(car.uri, "cmd", "--durable", "agent", "--exec", car.script, *options, key="old")
+
+    def await_cursor():
+        until(lambda: json.loads(car.run("channel info", "cmd", "--json").succeeds())["cursors"])
+
+    fleet.send("cmd/car7", ": 1", ": 2")
+    old_agent("-n", "1").succeeds()
+    car.agent("-n", "1").ends(lib.OK)
+    fleet.send("cmd/car7", ": 3", ": 4")
+    old_agent("-n", "1").succeeds()
+    agent = car.agent()
+    until(lambda: fleet.states("cmd/car7")[-1] == "done")
+    forgotten = old_agent("-n", "2")
+    await_cursor()
+    fleet.send("cmd/car7", ": 5")
+    assert "the durable subscriber agent, still reads cmd" in agent.ends(lib.REFUSED)[1]
+    agent = car.agent("-n", "1")
+    agent.err.wait_for("waiting until the earlier agent")
+    fleet.send("cmd/car7", ": 6", ": 7")
+    forgotten.ends(lib.OK)
+    agent.ends(lib.OK)
+    assert car.ran() == [f": {number}" for number in range(1, 8)]
+
+
+def test_restored_vehicle_repeats_no_command(world):
+    fleet = Fleet(world)
+    car = Car(fleet, "car7")
+    fleet.send("cmd/car7", ": in the backup")
+    car.await_fetched(1)
+    world.twofold("backup", "--data", world.path("car7"), world.path("backup")).ends(lib.OK)
+    car.agent("-n", "1").ends(lib.OK)
+    fleet.await_states("cmd/car7", "done")
+    car.relay.kill()
+    shutil.rmtree(world.path("car7/store"))
+    world.twofold("restore", "--data", world.path("car7"), world.path("backup")).ends(lib.OK)
+    car.start()
+    fleet.send("cmd/car7", ": later")
+    assert "may have run before the store was restored" in car.agent("-n", "1").ends(lib.OK)[1]
+    fleet.await_states("cmd/car7", "done", "done")
+    assert car.ran() == [": in the backup", ": later"]
 
 
 def test_agent_of_the_last_release_changes_to_results(world):
@@ -433,7 +502,8 @@ def test_mistakes_in_the_options_are_named(world):
         ((*view, RESULTS, "--raw"), lib.USAGE, "--raw"),
         (("cat", uri, "cmd/car?", "--results", RESULTS), lib.USAGE, "one *"),
         (("cat", uri, "none", "--results", RESULTS), lib.REFUSED, "channel_not_found")])
-    assert "no readable channel matches" in world.twofold(*view, "opz/*/results").ends(lib.OK)[1]
+    assert "no readable channel matches opz/*/results" in world.twofold(*view, "opz/*/results").ends(lib.OK)[1]
+    assert "matches cmb/*" in world.twofold("cat", uri, "cmb/*", "--results", RESULTS).ends(lib.OK)[1]
 
 
 def on_both_stores(check):

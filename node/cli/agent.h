@@ -3,8 +3,8 @@
  * It records a command as running and deletes it from the channel before it runs it, so no key, cursor or file holds a
  * position. Each agent begins with the record `ready`, which ends the turn of any earlier agent. An agent looks for such
  * a record after it has deleted a command: if there is none, a later agent can no longer receive that command. */
-#ifndef TF_NODE_CLI_SUB_RESULTS_H
-#define TF_NODE_CLI_SUB_RESULTS_H
+#ifndef TF_NODE_CLI_AGENT_H
+#define TF_NODE_CLI_AGENT_H
 
 #include "node/cli/cli.h"
 
