@@ -208,7 +208,9 @@ static int obey(tf_agent *a, const tf_node_event *event)
                                    .deadline = event->deadline};
     const bool has_copy = id != NULL && client_id != NULL && body != NULL;
     int code = has_copy ? claim(a, &record) : tf_cli_error(a->cli, TF_ERR_NOMEM);
-    code = code != TF_EXIT_OK ? code : execute(a, &message, record);
+    if (has_copy && code == TF_EXIT_OK) {
+        code = execute(a, &message, record);
+    }
     free(id);
     free(client_id);
     free(body);

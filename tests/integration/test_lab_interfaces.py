@@ -224,8 +224,13 @@ def test_session_starts_without_tcp(world):
 def test_max_delay_brings_in_lte_beside_slow_wifi(world):
     with Drive(world, OPTIONS + "&max-delay=300ms") as drive:
         drive.car.now("uplink wlan0 delay 400ms")
-        while not any(route["poor"] for route in depot_peer(drive.car)["routes"]):
+
+        def routes_after_a_message():
             drive.deliver()
+            return depot_peer(drive.car)["routes"]
+
+        # Without the pauses of `until`, a fast machine sends enough to count as a backlog, whose delay is not graded.
+        lib.until(routes_after_a_message, lambda routes: any(route["poor"] for route in routes))
         before = drive.sent("wwan0")
         drive.deliver("gps", LARGE[:800])
         assert drive.sent("wwan0") > before + 800
