@@ -43,7 +43,7 @@ typedef struct report {
 /* The times are by the clock of the relay that has the commands. */
 typedef struct vehicle {
     char name[TF_CHANNEL_NAME_MAX + 1];
-    uint64_t began_ms;      /* its agent's first start; 0: before the records that were read */
+    uint64_t began_ms;      /* its first record; 0: before those that were read */
     uint64_t heard_ms;      /* it has reported all that it started until then */
     uint64_t incomplete_ms; /* it may have run commands of until then without a record here */
     size_t first_reported;  /* of the commands of the channel that is being visited; NONE: it has no report there */
@@ -284,7 +284,7 @@ static void note_times(vehicle *v, const tf_activity *message, const tf_command_
     const tf_bridge_source pushed = tf_bridge_id_read(message->client_id);
     const uint64_t written_ms = pushed.seq != 0 ? tf_min(pushed.time_ms, message->timestamp_ms) : message->timestamp_ms;
     v->heard_ms = tf_max(v->heard_ms, tf_max(written_ms, tf_min(record->source_time_ms, message->timestamp_ms)));
-    if (record->state == TF_COMMAND_READY && message->seq == 1 && pushed.seq <= 1) {
+    if (message->seq == 1) {
         v->began_ms = message->timestamp_ms;
     }
     if (record->follows[0] != '\0') {

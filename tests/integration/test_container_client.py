@@ -29,14 +29,14 @@ def start_fleet(machine):
     edited = printed.replace(UP, UP + rule).replace(settings, settings + "read = group:apps\n")
     machine.save("vehicle.conf", edited + listen)
     assert machine.run("twofold check -c vehicle.conf 2>&1") == "vehicle.conf: ok\n"
-    machine.keep_running("twofold relay -c vehicle.conf")
+    return machine.keep_running("twofold relay -c vehicle.conf")
 
 
 def test_program_in_a_container_publishes_through_its_vehicle(world):
     vehicle = Machine(world, "vehicle")
     container = Machine(world, "container", beside=vehicle)
     connect(vehicle, container)
-    start_fleet(vehicle)
+    relay = start_fleet(vehicle)
     follow(["A program in a container"], vehicle, container)
     vehicle.run("twofold pub local up/camera 'from the host'; twofold pub depot settings 30")
     read_settings = "twofold sub vehicle settings --durable camera -n 1 --wait-for-channel"
@@ -51,6 +51,12 @@ def test_program_in_a_container_publishes_through_its_vehicle(world):
     assert container.run(read_settings) == "50\n"
     assert vehicle.run("twofold sub depot cars/car7/camera --from first -n 3 --wait-for-channel") == (
         "ready\nfrom the host\nagain\n")
+
+    relay.kill()
+    shutil.rmtree(vehicle.home + "/.local/state/twofold")
+    vehicle.keep_running("twofold relay -c vehicle.conf")
+    container.run("twofold remote rm vehicle")
+    follow(["A program in a container"], vehicle, container)
 
 
 lib.main(globals())
