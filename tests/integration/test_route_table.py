@@ -104,9 +104,10 @@ def wait_for_routes(routes, row, cell):
     lib.until(lambda: routes.measure(5, *SMALL[1:]), lambda shares: holds(row, cell, shares))
 
 
-def check_large_relayed_copies(row, cell, shares):
-    """A copy is skipped once the other one is acked, so the share depends on how soon the relay's process runs."""
-    has_both = min(shares["direct"], shares["relay"]) >= MOST
+def check_large_copies(row, cell, shares):
+    """A copy is skipped once the other one is acked, so the share of a separate path depends on how soon the processes
+    run."""
+    has_both = min(shares[way] for way in CELLS[cell][1:]) >= MOST
     lib.check_unless_paused(has_both and shares.get(row.idle, 0) < NOTHING, STALL, shares)
     lib.check_time(holds(row, cell, shares), shares)
 
@@ -116,8 +117,8 @@ def check_cells(world, row, option, small, large):
         wait_for_routes(routes, row, small)
         for cell, traffic in (small, SMALL), (large, LONG_BACKLOG if row.options == TWO else LARGE):
             shares = routes.measure(*traffic)
-            if cell == "Direct and relayed" and traffic != SMALL:
-                check_large_relayed_copies(row, cell, shares)
+            if cell in ("Direct and relayed", "Both uplinks") and traffic != SMALL:
+                check_large_copies(row, cell, shares)
             else:
                 lib.check_unless_paused(holds(row, cell, shares), STALL, f"{traffic}: expected {cell}: {shares}")
 
