@@ -12,6 +12,7 @@
 #include "proto/limits.h"
 
 #define READ_MAX ((size_t)64 << 10)
+#define SAMPLE_MAX 4096 /* a zero byte among this many first bytes marks a binary file */
 
 static const char *name_of(const tf_pub_input *input)
 {
@@ -34,6 +35,30 @@ static void too_long(tf_pub_input *input)
     input->code = TF_EXIT_REFUSED;
 }
 
+static bool is_utf16(const uint8_t *text, ssize_t len)
+{
+    return len >= 4 && ((memcmp(text, "\xff\xfe", 2) == 0 && text[3] == 0) || memcmp(text, "\xfe\xff\0", 3) == 0);
+}
+
+/* Splitting a binary file into lines would damage it. A read error is reported when the lines are read. */
+static int refuse_binary(const tf_pub_input *input, off_t size)
+{
+    uint8_t sample[SAMPLE_MAX];
+    /* A file without a size, such as one in /proc, may give its data only once. */
+    const ssize_t len = size > 0 ? pread(input->fd, sample, sizeof(sample), 0) : 0;
+    if (len <= 0 || memchr(sample, '\0', (size_t)len) == nullptr) {
+        return TF_EXIT_OK;
+    }
+    if (is_utf16(sample, len)) {
+        return tf_usage("pub", "%s looks like UTF-16; convert it to UTF-8, or transfer the file with `twofold send`",
+                        input->path);
+    }
+    return tf_usage("pub",
+                    "%s has a zero byte, so it is not UTF-8 text; transfer the file with `twofold send`, or add "
+                    "--whole for one message, or -0 for messages that end with a zero byte",
+                    input->path);
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 int tf_pub_input_open(tf_pub_input *input)
@@ -51,6 +76,12 @@ int tf_pub_input_open(tf_pub_input *input)
     if (input->is_whole && input->always_ready && st.st_size - lseek(input->fd, 0, SEEK_CUR) > (off_t)TF_BODY_MAX) {
         too_long(input);
         return input->code;
+    }
+    if (input->path != nullptr && input->always_ready && !input->is_whole && input->delimiter != '\0') {
+        const int code = refuse_binary(input, st.st_size);
+        if (code != TF_EXIT_OK) {
+            return code;
+        }
     }
     input->cap = READ_MAX + TF_BODY_MAX + 1;
     input->buf = malloc(input->cap);
@@ -138,8 +169,7 @@ static void fill(tf_pub_input *input)
         tf_complain("pub", "cannot read %s: %s", name_of(input), strerror(errno));
         input->code = TF_EXIT_USAGE;
     }
-    if (!input->is_whole && input->taken == 0 && input->len == 0 && got >= 4 &&
-        ((memcmp(input->buf, "\xff\xfe", 2) == 0 && input->buf[3] == 0) || memcmp(input->buf, "\xfe\xff\0", 3) == 0)) {
+    if (!input->is_whole && input->taken == 0 && input->len == 0 && is_utf16(input->buf, got)) {
         tf_complain("pub", "warning: %s looks like UTF-16, but is split and sent as bytes; convert it to UTF-8",
                     name_of(input));
     }

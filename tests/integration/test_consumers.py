@@ -39,7 +39,7 @@ def test_failed_command_keeps_its_message(world):
 def test_body_stays_text_and_may_be_left_unread(world):
     relay = world.relay()
     world.pub(relay.uri, "jobs", "$(echo no); `false`").succeeds()
-    world.pub(relay.uri, "jobs", "-f", world.write("large", bytes(500000))).succeeds()
+    world.pub(relay.uri, "jobs", "-f", world.write("large", bytes(500000)), "--whole").succeeds()
     assert worker(world, relay, 'test "$2" = 2 || cat', "-n", "2").succeeds() == b"$(echo no); `false`"
     for options in (["true", "--json"], [" "]):
         assert "--exec" in worker(world, relay, *options).ends(lib.USAGE)[1]

@@ -4,6 +4,7 @@ import os
 import select
 import signal
 import socket
+import subprocess
 import tty
 
 import lib
@@ -137,6 +138,32 @@ def test_o15_utf16_input_is_sent_unchanged_with_a_warning(world):
     text = "a\r\nb".encode("utf-16")
     assert "UTF-16" in world.pub(relay.uri, "c", stdin=text).ends(OK)[1]
     assert client(world, "cat", relay.uri, "c").succeeds() == text + b"\n"
+
+
+def test_binary_file_is_not_split_into_lines(world):
+    relay = world.relay()
+    picture = b"one\n" * 1023 + b"two\0three"
+    rows = [(picture, "--whole"), (b"\0", "-0"), ("a\nb".encode("utf-16"), "convert it to UTF-8"),
+            ("a\nb".encode("utf-16-le"), "not UTF-8 text")]
+    for content, hint in rows:
+        for options in [], ["--spool", "spool"]:
+            _, err = world.pub(relay.uri, "refused", "-f", world.write("file", content), *options).ends(lib.USAGE)
+            assert "twofold send" in err and hint in err, err
+    assert client(world, "channel", "ls", relay.uri, "--json").succeeds() == b""
+    assert not os.path.exists(world.path("spool"))
+
+    late_zero = b"one\n" * 1024 + b"\0\n"
+    for name, content, options, stored in (("whole", picture, ["--whole"], picture + b"\n"),
+                                           ("null", picture, ["-0"], picture.replace(b"\0", b"\n") + b"\n"),
+                                           ("late", late_zero, [], late_zero)):
+        world.pub(relay.uri, name, "-f", world.write("file", content), *options).succeeds()
+        assert client(world, "cat", relay.uri, name).succeeds() == stored
+    for name, options in ("pipe", []), ("named-pipe", ["-f", "/dev/stdin"]):
+        pub = world.pub(relay.uri, name, *options, stdin=subprocess.PIPE)
+        pub.process.stdin.write(picture)
+        pub.process.stdin.close()
+        pub.succeeds()
+        assert client(world, "cat", relay.uri, name).succeeds() == picture + b"\n"
 
 
 def test_o13_methods_that_look_like_options_are_refused(world):
