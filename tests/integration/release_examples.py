@@ -55,14 +55,14 @@ def check_passes(world: lib.World, source: Node, written: str, target: Node, sho
     sub.kill()
 
 
-def run_fleet(world: lib.World) -> Node:
+def run_fleet(world: lib.World, files: str = "files/all/map") -> Node:
     """Uses every rule of the bridges. Returns the vehicle, and leaves an operator with the remote "depot"."""
     depot = Node(world, "depot", "depot")
     world.twofold("enroll", depot.invite("ops"), "--as", "depot", "--name", "alice").ends(lib.OK)
     vehicle = Node(world, "car1", "vehicle", depot.invite("cars"))
     for name in "gps", "alarm":
         check_passes(world, vehicle, "up/" + name, depot, "cars/car1/" + name)
-    for written, shown in ("cmd/car1", "cmd"), ("all", "cmd"), ("settings", "settings"), ("maps", "maps"):
+    for written, shown in ("cmd/car1", "cmd"), ("all", "cmd"), ("settings", "settings"), (files, files):
         check_passes(world, depot, written, vehicle, shown)
     return vehicle
 

@@ -93,13 +93,13 @@ def test_depot_holds_a_channel_for_the_vehicle_on_lte_alone(world):
             lab["car7"].now("uplink wlan0 dead")
             office.publish("cmd/car7", "stop")
             assert reader(away, "cmd").next().text == "stop"
-            office.publish("maps", LARGE)
-            assert reader(home, "maps").next().body == LARGE
-            maps = reader(away, "maps")
-            check_silent(maps)
+            office.publish("files/all/map", LARGE)
+            assert reader(home, "files/all/map").next().body == LARGE
+            files = reader(away, "files/all/map")
+            check_silent(files)
             assert lab["car7"].uplink_bytes()["wwan0"].total < SIZE / 2
             lab["car7"].heal()
-            assert maps.next().body == LARGE
+            assert files.next().body == LARGE
             assert sum(each.received for each in lab["car7"].uplink_bytes().values()) > SIZE
 
 
@@ -131,7 +131,7 @@ def test_limit_survives_a_new_modem_name_and_a_crash_until_it_is_raised(world):
 
 def test_machine_without_uplinks_runs_and_notes_its_idle_rules(world):
     for options, more in (OPTIONS, PLAN), (OPTIONS, HOLD_VIDEO), (OPTIONS, ""), ("keepalive=60s", ""):
-        with Drive(world, options, more, uplinks=()) as drive:  # the depot's maps are such a rule too
+        with Drive(world, options, more, uplinks=()) as drive:  # the depot's files are such a rule too
             drive.deliver("video")
             assert (NOTE in drive.lab.log) == (options == OPTIONS) and drive.car.uplink_bytes() == {}, drive.lab.log
 
@@ -263,7 +263,7 @@ def test_member_of_a_group_fails_over(world):
 
 def test_member_holds_video_while_the_relay_replaces_the_readers_crawling_wifi(world):
     count, frame = 40, LARGE[:20_000]
-    text = manual.example("member").replace('[channel "all/files"]\n', '[channel "all/files"]\nmetered = no\n')
+    text = manual.example("member")
     writer = Machine(world.write("a.conf", text))
     mobile = Machine(world.write("b.conf", text.replace("keepalive=60s", OPTIONS + "&max-delay=300ms")),
                      uplinks=UPLINKS)

@@ -186,7 +186,7 @@ def test_durable_subscriber_of_a_member_loses_nothing(site):
 @on_site()
 def test_printed_command_releases_a_member_at_the_writer_and_the_keeper(site):
     ann, bob, keeper = start_with_keeper(site)
-    ann.reload(ann.config.replace("{peer}, keepers", "{peer}", 1))  # to/bob/* waits at the writer
+    ann.reload(re.sub(r'(/(\*|files)"]\nread = {peer}), keepers', r"\1", ann.config))  # to/bob/* waits at the writer
     write(ann, MESSAGES, "earlier")
     check_has(bob, MESSAGES, "earlier")
     stop(bob)

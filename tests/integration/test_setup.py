@@ -177,7 +177,7 @@ def check_modem_is_idle(site, fleet):
 
 def check_backend_only_reads(fleet):
     for words in ("pub billing cars/car7/gps forged", "pub billing ops/car7/results forged", "pub billing cmd/car7 go",
-                  "pub billing all go", "pub billing settings x", "pub billing maps x", "pub billing other x",
+                  "pub billing all go", "pub billing settings x", "pub billing files/all/a x", "pub billing other x",
                   "channel trim billing cars/car7/gps --before 2", "channel close billing cars/car7/gps",
                   "channel delete billing cars/car7/gps"):
         assert "forbidden" in fleet.server.start("twofold " + words).ends(REFUSED)[1], words

@@ -572,7 +572,7 @@ def back_up(fleet):
 
 def check_restored_depot(site, kind):
     fleet = Example(site, kind)
-    files, reader = native_stream(fleet.depot, "maps"), Subscriber(fleet.car, "agent", "maps")
+    files, reader = native_stream(fleet.depot, "files/all/map"), Subscriber(fleet.car, "agent", "files/all/map")
     fleet.disconnect_vehicle()
     for stream in fleet.commands, files:
         stream.send(3)

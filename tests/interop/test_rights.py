@@ -31,12 +31,16 @@ TABLE = """
 file          channel     owner root member other car op  alice removed token scoped mqtt
 depot         cars/car/a  -     -    -      -     w   rm  .     -       .     .      .
 depot         all         -     -    -      -     r   rwm .     -       .     .      .
+depot         files/all/a -     -    -      -     r   rwm .     -       .     .      .
+depot         files/car/a -     -    -      -     r   rwm .     -       .     .      .
+depot         files/bus/a -     -    -      -     .   rwm .     -       .     .      .
+mqtt-depot    ops/car/a   -     -    -      -     w   rm  .     -       .     .      .
 mqtt-depot    fleet/data  -     -    -      -     w   rm  .     -       .     .      r
 mqtt-depot    settings    -     -    -      -     r   rm  .     -       .     .      rw
 group-relay   c           -     -    -      -     .   m   .     -       .     .      .
 vehicle       cmd         rwm   rwm  rwm    -     .   .   .     -       .     .      .
 mqtt-vehicle  up/data     rwm   rwm  rwm    -     rw  rw  rw    -       rw    rw     rw
-mqtt-vehicle  maps        rwm   rwm  rwm    -     r   r   r     -       r     r      r
+mqtt-vehicle  files/all/a rm    rm   rm     -     r   r   r     -       r     r      r
 member        inbox/ann   rwm   rwm  rwm    -     .   .   .     -       .     .      .
 robot         api/door    rwm   rwm  rwm    -     .   .   .     -       .     .      .
 keeper        private/a/b rwm   rwm  rwm    -     .   .   .     -       .     .      .
