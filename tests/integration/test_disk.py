@@ -79,6 +79,20 @@ def test_disk_filled_by_others_is_recovered_when_they_go(world):
         same_ids(stored(world, relay, head), acks + late)
 
 
+def test_disk_that_fills_during_a_long_read_of_the_index_is_recovered_by_trimming(world):
+    """A reader, such as a backup, keeps new pages in the write-ahead log. They need their room twice when it ends."""
+    with small_disk(world, "24m"):
+        relay = world.relay(data="disk/relay")
+        world.pub(relay.uri, "c", "first").succeeds()
+        with contextlib.closing(sqlite3.connect(f"file:{world.path('disk/relay/store/index.db')}?mode=ro", uri=True)) as reader:
+            reader.execute("BEGIN")
+            reader.execute("SELECT count(*) FROM sqlite_schema").fetchall()
+            head = max(ack["seq"] for ack in fill_up(world, relay, 10000))
+        channel(world, relay, "trim", "c", "--before", str(head - 9)).ends(lib.OK)
+        more = acks_of(world.pub(relay.uri, "c", "--json", "--count", "500", "--size", "10000").succeeds())
+        same_ids(stored(world, relay, 510, str(head - 9)), more)
+
+
 def fill_with_keys(world, *source):
     """Retention keeps the bodies small. Returns a relay that was started again on the full disk."""
     config = world.write("keys.conf", SMALL + '[channel "c"]\nmax_count = 100\n[limits]\nmax_in_flight = 1024\n')

@@ -350,6 +350,28 @@ tf_err tf_db_checkpoint(tf_db *db, bool truncate)
     return code == SQLITE_OK ? TF_OK : tf_db_fail(db, code);
 }
 
+tf_err tf_db_catch_up(tf_db *db)
+{
+    int frames = 0;
+    int copied = 0;
+    int code = sqlite3_wal_checkpoint_v2(db->sqlite, "main", SQLITE_CHECKPOINT_PASSIVE, &frames, &copied);
+    if (code == SQLITE_OK && (uint64_t)(frames - copied) * TF_DB_PAGE_BYTES > db->checkpoint_bytes / 4) {
+        (void)sqlite3_busy_timeout(db->sqlite, TF_DB_CATCH_UP_MS);
+        code = sqlite3_wal_checkpoint_v2(db->sqlite, "main", SQLITE_CHECKPOINT_FULL, NULL, NULL);
+        (void)sqlite3_busy_timeout(db->sqlite, TF_DB_BUSY_MS);
+    }
+    return code == SQLITE_OK ? TF_OK : tf_db_fail(db, code);
+}
+
+uint64_t tf_db_wal_bytes(const tf_db *db)
+{
+    sqlite3_file *file = NULL;
+    sqlite3_int64 size = 0;
+    const int code = sqlite3_file_control(db->sqlite, NULL, SQLITE_FCNTL_JOURNAL_POINTER, (void *)&file);
+    const bool is_open = code == SQLITE_OK && file != NULL && file->pMethods != NULL;
+    return is_open && file->pMethods->xFileSize(file, &size) == SQLITE_OK ? (uint64_t)size : 0;
+}
+
 void tf_db_set_tight(tf_db *db, bool tight)
 {
     db->is_tight = tight;

@@ -78,6 +78,12 @@ TF_MUST_CHECK tf_err tf_db_apply_early(tf_db *db, const tf_store_op *op);
  * itself. */
 #define TF_DB_CHECKPOINT_BYTES (16u << 20)
 TF_MUST_CHECK tf_err tf_db_checkpoint(tf_db *db, bool truncate);
+/* A passive checkpoint, which waits for the readers if they keep over a quarter of checkpoint_bytes out of the
+ * database. TF_ERR_AGAIN: one is still in the way, such as a backup. */
+#define TF_DB_CATCH_UP_MS 1000
+TF_MUST_CHECK tf_err tf_db_catch_up(tf_db *db);
+/* The size of the write-ahead log, or 0 if it is unknown. A checkpoint may need as much free space. */
+uint64_t tf_db_wal_bytes(const tf_db *db);
 
 /* Gives room back, in at most about `budget` pieces of up to 64 KiB and three transactions: blocks below the trim floors,
  * runs of keys to be merged or freed of forgotten keys, free pages of the file. *more: there is more to do. */

@@ -9,6 +9,7 @@
 #include "node/store/index/db_part.h"
 #include "node/store/index/db_ref.h"
 
+#define TF_DB_PAGE_BYTES 4096u /* SQLite's default */
 #define TF_DB_SPARE_PAGES 256u /* that are free are kept for what comes */
 #define TF_DB_VACUUM_PAGES 16  /* are cut off at a time */
 #define TF_DB_DELETED ((uint64_t)INT64_MAX) /* as expiries.before_ms: the channel is deleted */
