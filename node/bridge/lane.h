@@ -6,12 +6,13 @@
 
 #include "node/bridge/bridge.h"
 #include "node/bridge/unsent.h"
+#include "node/bridge/window.h"
 #include "node/client/client_lease.h"
 #include "node/runtime/inspect.h"
 
 typedef struct tf_lane tf_lane;
 
-/* What the lanes of a bridge share. They change only `ready`, `all`, `unsent` and the counts. */
+/* What the lanes of a bridge share. They change only `ready`, `all`, `unsent`, `windows` and the counts. */
 typedef struct tf_lanes {
     tf_node *node;
     tf_node_view view; /* only its constant fields are used */
@@ -27,6 +28,7 @@ typedef struct tf_lanes {
     tf_list ready; /* tf_inbox, whose owner is a lane that must run */
     tf_bridge_counts counts[TF_BRIDGE_DIRECTIONS];
     tf_unsent unsent;
+    tf_windows windows;
     uint64_t cursor_saves; /* commits only for the cursor of a push */
 } tf_lanes;
 

@@ -9,6 +9,7 @@
 #include "node/hub/hub_defer.h"
 #include "node/hub/hub_expiry.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/metered_limit.h"
@@ -288,10 +289,13 @@ bool tf_hub_has_follower(const tf_channel *channel)
     return false;
 }
 
-static void note_missed(const tf_subscription *subscription, uint64_t first, uint64_t next)
+static void note_missed(const tf_subscription *subscription, uint64_t first, uint64_t next, tf_gap_reason reason)
 {
     const tf_port *port = subscription->outlet.port;
-    if (tf_readers_kind_at(port, tf_subscription_durable(subscription)) == TF_READER_PULL) {
+    if (tf_readers_kind_at(port, tf_subscription_durable(subscription)) != TF_READER_PULL) {
+        return;
+    }
+    if (reason != TF_GAP_TRIMMED || !tf_hub_is_latest(port->hub, tf_channel_name(subscription->outlet.channel))) {
         tf_hub_durable_note_gap(port->hub, subscription->durable, first, next);
     }
 }
@@ -310,7 +314,7 @@ static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_r
     }
     tf_err err = port->binding->gap(port, subscription, &gap, &cost);
     if (err == TF_OK && reason != TF_GAP_TOO_LARGE) { /* a pull stalls at such a message */
-        note_missed(subscription, gap.first, next);
+        note_missed(subscription, gap.first, next, reason);
     }
     if (err == TF_OK && reason == TF_GAP_EXPIRED && subscription->durable != NULL) {
         tf_hub_durable_note_skip(port->hub, subscription->durable, gap.first, next);
@@ -1065,7 +1069,7 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
     subscription->renumbered = renumbered;
     tf_reader_scope_note_subscribe(call, args);
     if (!subscription->asked_other_epoch) { /* the answer implies this gap */
-        note_missed(subscription, subscription->asked_next, start->next);
+        note_missed(subscription, subscription->asked_next, start->next, TF_GAP_TRIMMED);
     }
     tf_pending *takeover = tf_hub_durable_take_over(call, durable);
     if (is_new) { /* a position that the next start of this node would not know is none (P2) */

@@ -91,6 +91,12 @@ const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name)
     return NULL;
 }
 
+bool tf_hub_is_latest(const tf_hub *hub, tf_slice name)
+{
+    const tf_retention *keeps = tf_hub_retention_of(hub, name);
+    return keeps != NULL && keeps->latest;
+}
+
 bool tf_hub_may_keep_unread(const tf_hub *hub)
 {
     bool has_any = false;

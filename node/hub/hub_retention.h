@@ -11,6 +11,8 @@ void tf_hub_retention_free(tf_hub *hub);
 void tf_hub_retention_resume(tf_hub *hub);
 /* What applies to a channel of that name; NULL: nothing. */
 const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name);
+/* A message that is trimmed or deleted from a channel of that name is superseded, and counts as no loss. */
+bool tf_hub_is_latest(const tf_hub *hub, tf_slice name);
 /* Some rule has keep_unread. */
 bool tf_hub_may_keep_unread(const tf_hub *hub);
 /* tf_hub_retention_of for a channel in memory, which remembers it until the rules change. */

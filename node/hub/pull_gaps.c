@@ -1,6 +1,7 @@
 #include "node/hub/pull_gaps.h"
 
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/pull_cursor.h"
 #include "node/hub/readers.h"
 
@@ -103,6 +104,9 @@ void tf_unfetched_find(tf_hub *hub, const tf_channel *channel, tf_unfetched *out
     tf_channel_reader reader;
     tf_map positions;
     tf_unfetched_clear(hub, out);
+    if (tf_hub_is_latest(hub, stored.name)) {
+        return;
+    }
     tf_map_init(&positions, hub->config.mem, hub->hash_key);
     if (tf_pull_positions_find(hub, &stored, hub->hash_key, &positions) == TF_OK && addressee != NULL) {
         take_position(hub, &positions, addressee, out);

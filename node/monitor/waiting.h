@@ -8,6 +8,7 @@
 
 typedef struct tf_waiting {
     tf_map by_key;
+    tf_map unmetered_by_key;
     tf_map missed_by_key;
     uint64_t hash_key;
     uint64_t round; /* of the expiries; 0: it has not begun */
@@ -19,6 +20,8 @@ typedef struct tf_waiting {
  * in any case. */
 TF_MUST_CHECK tf_err tf_waiting_count(tf_waiting *out, const tf_node *node, tf_expiries *expiries);
 uint64_t tf_waiting_for(const tf_waiting *waiting, const tf_node_id *key);
+/* The part of those in channels with metered = no. */
+uint64_t tf_waiting_unmetered_for(const tf_waiting *waiting, const tf_node_id *key);
 uint64_t tf_waiting_missed_by(const tf_waiting *waiting, const tf_node_id *key);
 void tf_waiting_clear(tf_waiting *waiting);
 

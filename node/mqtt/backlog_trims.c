@@ -28,7 +28,7 @@ typedef struct survey {
 /* The first loss of a queue is logged at once, because its session may be away for long. */
 static void warn(const tf_mqtt_cursor *at, const char *reason)
 {
-    if (at->queue->lost == 0) {
+    if (at->queue->lost == 0 && !at->feed->is_latest) {
         TF_MQTT_LOG(at->backlog->backlogs->broker, TF_MQTT_LOG_WARN, "mqtt_queue_full",
                     tf_mqtt_log_bytes("client", at->backlog->name),
                     tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(at->feed)), tf_mqtt_log_text("reason", reason));

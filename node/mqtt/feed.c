@@ -276,12 +276,17 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     return true;
 }
 
+bool tf_mqtt_feed_is_loss(const tf_mqtt_feed *feed, tf_gap_reason reason)
+{
+    return reason != TF_GAP_EXPIRED && !(reason == TF_GAP_TRIMMED && feed->is_latest);
+}
+
 static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_gap_reason reason)
 {
     tf_mqtt_feed *feed = TF_CONTAINER(tap, tf_mqtt_feed, tap);
     tf_mqtt_broker *broker = feed->feeds->broker;
     uint64_t first = tap->next > feed->next ? tap->next : feed->next;
-    if (next > first && broker->counters.subscriptions > 0 && reason != TF_GAP_EXPIRED) {
+    if (next > first && broker->counters.subscriptions > 0 && tf_mqtt_feed_is_loss(feed, reason)) {
         broker->counters.missed += next - first;
         TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_gap", tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)),
                     tf_mqtt_log_uint("from", first), tf_mqtt_log_uint("to", next - 1),
@@ -646,6 +651,7 @@ static void find_former_eras(tf_mqtt_feed *feed)
 {
     static_assert(TF_MQTT_ERAS_MAX < 32, "each era has a bit");
     const tf_mqtt_broker *broker = feed->feeds->broker;
+    feed->is_latest = tf_hub_is_latest(broker->hub, tf_mqtt_feed_name(feed));
     feed->keeps_unread = tf_mqtt_keeps_unread(broker->hub, tf_mqtt_feed_name(feed));
     feed->former_eras = 0;
     for (size_t era = 0; feed->keeps_unread && era < TF_MQTT_ERAS_MAX; era++) {

@@ -30,6 +30,7 @@ typedef struct tf_mqtt_feed {
     size_t index;                    /* in the routes */
     uint64_t fingerprint;
     bool keeps_unread;
+    bool is_latest;                        /* see tf_hub_is_latest */
     uint32_t former_eras;                  /* with keep_unread, a bit for each era that gave it other topics */
     uint64_t retained_from;                /* the retained store had all before it when the feed started */
     size_t rank;                           /* of the channel's priority; 0 is the highest */
@@ -131,6 +132,8 @@ TF_MUST_CHECK tf_err tf_mqtt_feeds_save(tf_mqtt_feeds *feeds, bool are_needed);
 /* These return false for a message that is invalid or has expired. *out is valid until the next call of either. */
 bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out);
 bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_message *kept, tf_mqtt_message *out);
+/* False if the messages of such a gap have expired, or are superseded. */
+bool tf_mqtt_feed_is_loss(const tf_mqtt_feed *feed, tf_gap_reason reason);
 /* Iterates over the forms that earlier [topic] sections would give a message under keep_unread, from *era = 0. It also
  * ends the validity of earlier results. */
 bool tf_mqtt_feed_next_former(tf_mqtt_feed *feed, const tf_activity *activity, size_t *era, tf_mqtt_message *out);

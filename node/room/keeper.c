@@ -90,7 +90,7 @@ static void note_trim(void *ctx, tf_slice name, uint64_t first, uint64_t end)
 {
     tf_keeper *keeper = ctx;
     tf_store_channel stored;
-    if (!tf_name_is_archive(name) && look_up(keeper, name, &stored)) {
+    if (!tf_name_is_archive(name) && !tf_hub_is_latest(keeper->hub, name) && look_up(keeper, name, &stored)) {
         const uint64_t unread = tf_claims_oldest_of(&keeper->claims, &stored, TF_CLAIMS_OF_PROGRAMS).seq;
         keeper->deleted += tf_excess(end, tf_max(first, unread));
     }

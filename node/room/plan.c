@@ -202,6 +202,25 @@ static void find_bounded(const channels *all, const tf_room_plan *plan, uint64_t
     }
 }
 
+/* -- pulls with low priority --------------------------------------------------------------------------------------- */
+
+/* Their unread messages may grow until they equal the room that is left. Messages count as room if a later plan could
+ * delete them. Where none is unread, waiting would not help, so one message may pass. */
+static uint64_t left_for_low(const tf_room_facts *facts, const channels *all)
+{
+    uint64_t unclaimed = 0;
+    uint64_t unread = 0;
+    for (size_t i = 0; i < all->count; i++) {
+        unclaimed += all->list[i].unclaimed;
+        unread += all->list[i].low;
+    }
+    const uint64_t deletable = above(unclaimed, facts->deletes_sent ? 0 : bytes_in_log(facts));
+    const uint64_t room = above(facts->free + facts->freeing + deletable, facts->overrun);
+    return most(above(room, unread) / 2, unread == 0 ? 1 : 0);
+}
+
+/* -- the plan ------------------------------------------------------------------------------------------------------ */
+
 tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares, size_t count)
 {
     const uint64_t headroom = tf_room_headroom(facts->size);
@@ -218,6 +237,7 @@ tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares
     const bool is_worth_it = facts->was_refused || deletable >= headroom / SMALLEST_TRIM;
     tf_room_plan plan = {.room = above(facts->free + facts->freeing + deletable, facts->overrun),
                          .headroom = room_to_keep(facts, &all),
+                         .for_low = left_for_low(facts, &all),
                          .wants_space = wanted > 0};
     /* While the store is still deleting, a deeper cut would only delay the moment at which it returns the space. */
     const uint64_t allowed = facts->was_refused ? deletable : above(deletable, facts->left_before);

@@ -13,6 +13,7 @@ typedef struct tf_room_share {
     uint64_t keys;      /* for deduplication, as far as they are known */
     uint64_t growth;    /* until it reaches the limit of its retention; UINT64_MAX: it has none */
     uint64_t unclaimed; /* the part of `size` that may be deleted */
+    uint64_t low;       /* the part of `size` and `arriving` that is unread, if it is pulled with low priority */
     uint64_t taken;     /* out: the part of `unclaimed` that is to be deleted */
     bool is_sent;       /* when_full = delete_sent applies */
     bool is_bounded;    /* out: it reaches that limit before the store is full, so it need not refuse */
@@ -42,6 +43,7 @@ typedef struct tf_room_plan {
     uint64_t large_above; /* a channel with more bytes that cannot be deleted is large */
     uint64_t taken;       /* from all channels */
     uint64_t left;        /* what could also have been taken */
+    uint64_t for_low;     /* what pulls with low priority may still store */
     bool wants_space;
     bool is_exhausted; /* deleting messages is not enough, so keys should go too */
 } tf_room_plan;

@@ -49,7 +49,7 @@ typedef struct tf_bridge_report {
     uint64_t backlog;                      /* messages that it has yet to push */
     uint64_t stalled;                      /* channels */
     uint64_t time_s;                       /* its clock, since 1970; 0: not stated */
-    char reason[TF_BRIDGE_REASON_MAX + 1]; /* of warnings, a stall and a shortage of room; printable ASCII */
+    char reason[TF_BRIDGE_REASON_MAX + 1]; /* of warnings, a stall or wait, and a shortage of room; printable ASCII */
     tf_reported_store store;               /* on the wire, NOTHING means unchanged */
     bool is_doubted;                       /* its clock is; only with time_s */
     unsigned warnings;                     /* a bit for each tf_warning */

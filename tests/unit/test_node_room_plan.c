@@ -164,6 +164,20 @@ START_TEST(plan_lets_ring_buffers_reach_their_limits_if_all_fit)
     ck_assert(!shares[0].is_bounded && !shares[1].is_bounded && shares[2].is_bounded);
 }
 
+START_TEST(plan_leaves_half_of_the_room_to_pulls_with_low_priority)
+{
+    static const struct {
+        uint64_t free, unread, unclaimed, expected;
+    } rows[] = {{40 * MIB, 0, 0, 20 * MIB}, {30 * MIB, 10 * MIB, 0, 10 * MIB},       {20 * MIB, 20 * MIB, 0, 0},
+                {5 * MIB, 20 * MIB, 0, 0},  {5 * MIB, 10 * MIB, 25 * MIB, 10 * MIB}, {0, 0, 0, 1}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        tf_room_share shares[] = {{.size = rows[i].unread, .low = rows[i].unread},
+                                  {.size = rows[i].unclaimed, .unclaimed = rows[i].unclaimed}};
+        const tf_room_facts facts = {.size = 40 * MIB, .free = rows[i].free};
+        ck_assert_uint_eq(tf_room_make_plan(&facts, shares, 2).for_low, rows[i].expected);
+    }
+}
+
 int main(void)
 {
     const TTest *const tests[] = {plan_takes_only_unclaimed_bytes_and_from_the_largest_channels,
@@ -174,6 +188,7 @@ int main(void)
                                   plan_lets_a_channel_use_most_of_a_segment_on_a_full_disk,
                                   plan_blames_many_equal_channels_but_no_quiet_one,
                                   plan_lets_ring_buffers_reach_their_limits_if_all_fit,
+                                  plan_leaves_half_of_the_room_to_pulls_with_low_priority,
                                   overrun_is_deleted_at_once_and_is_no_room,
                                   NULL};
     return tf_test_run("node/room/plan", tests);

@@ -5,6 +5,7 @@
 #include "node/base/copy_id.h"
 #include "node/base/follower.h"
 #include "node/hub/hub_defer.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/hub_room.h"
 #include "node/hub/hub_table.h"
 #include "node/hub/lazy_cursor.h"
@@ -468,7 +469,9 @@ static bool take_gap(tf_mqtt_push *push, lane *l, const tf_node_event *gap)
     if (is_code(gap->code, "expired")) {
         count_expired(push, l, skipped);
     } else if (skipped > 0) {
-        count_lost(push, l, skipped, gap->code);
+        if (!is_code(gap->code, "trimmed") || !tf_hub_is_latest(push->context->view.hub, tf_slice_str(l->name))) {
+            count_lost(push, l, skipped, gap->code);
+        }
         l->gap_end = gap->seq <= l->trimmed_to ? l->gap_end : gap->seq;
     }
     return true;
