@@ -244,14 +244,8 @@ static int record_expired(tf_agent *a, uint64_t *from, uint64_t end)
 
 static int pass_gap(tf_agent *a, const tf_node_event *gap)
 {
-    if (tf_slice_eq(gap->code, tf_slice_str("epoch"))) {
-        tf_complain("sub", "gap: %.*s: seq %" PRIu64 " is next", (int)gap->text.len, (const char *)gap->text.data,
-                    gap->seq);
-        return TF_EXIT_OK;
-    }
+    tf_cli_tell_gap("sub", gap);
     const bool has_expired = tf_slice_eq(gap->code, tf_slice_str("expired"));
-    tf_complain("sub", "%s: %.*s: seq %" PRIu64 " to %" PRIu64, has_expired ? "skipped" : "gap", (int)gap->text.len,
-                (const char *)gap->text.data, gap->first, gap->seq - 1);
     const uint64_t end = gap->seq;
     int code = TF_EXIT_OK;
     for (uint64_t from = gap->first; has_expired && code == TF_EXIT_OK && from < end;) {

@@ -57,9 +57,11 @@ static choices operands_of(const tf_command *command)
         for (char *bar = out.words; (bar = strchr(bar, '|')) != NULL;) {
             *bar = ' ';
         }
-    } else if (strstr(synopsis, "DEST") != NULL || strstr(synopsis, "SRC") != NULL) {
+    } else if (strstr(synopsis, "DEST") != NULL || strstr(synopsis, "SRC") != NULL ||
+               strstr(synopsis, "FOLDER") != NULL) {
         out.kind = CHOOSE_DIRECTORY;
-    } else if (strcmp(synopsis, "[FILE]") == 0 || strstr(synopsis, "ARGUMENT") != NULL) {
+    } else if (strcmp(synopsis, "[FILE]") == 0 || strstr(synopsis, "ARGUMENT") != NULL ||
+               strstr(synopsis, "FILE...") != NULL) {
         out.kind = CHOOSE_FILE;
     }
     return out;

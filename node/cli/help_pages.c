@@ -32,6 +32,21 @@ const tf_help_page tf_help_pages[] = {
                    "twofold cat local news --from 1h\n",
     },
     {
+        .command = "send",
+        .text = "Below files/, each name keeps only its latest version. Any other channel keeps every file, in order.\n"
+                "It prints `sent` or `unchanged`, the start of the file's SHA-256, and its name.\n",
+        .example = "echo streets > city.map\n"
+                   "twofold send local files/all city.map\n",
+    },
+    {
+        .command = "receive",
+        .text = "It prints the path of each file once that is whole, and runs until interrupted unless you give -n.\n"
+                "With a pattern, what the * has matched names a subfolder.\n",
+        .example = "echo streets > city.map\n"
+                   "twofold send local files/all city.map\n"
+                   "twofold receive local 'files/*' in -n 1\n",
+    },
+    {
         .command = "channel",
         .example = "twofold channel ls local\n",
     },

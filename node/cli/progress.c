@@ -9,9 +9,11 @@
 #include <unistd.h>
 
 #include "node/cli/cli.h"
+#include "proto/mp.h"
 
 #define INTERVAL_MS 200
 #define TEXT_MAX 128u
+#define BAR "===================="
 
 static struct {
     const char *activity;
@@ -29,9 +31,11 @@ static void show(char text[TEXT_MAX])
         (terminal != NULL && strcmp(terminal, "dumb") == 0)) {
         return;
     }
-    if (size.ws_col > 0 && size.ws_col <= TEXT_MAX) {
-        text[size.ws_col - 1] = '\0';
+    size_t len = strnlen(text, size.ws_col > 0 ? size.ws_col - 1u : TEXT_MAX);
+    while (!tf_utf8_is_valid(tf_slice_of(text, len))) { /* a character was cut */
+        len--;
     }
+    text[len] = '\0';
     tf_err_set_status(text);
 }
 
@@ -104,4 +108,31 @@ tf_time tf_progress_spool(tf_spool_meter *meter, uint64_t acked, uint64_t waitin
                    waiting, waiting == 0 ? 100 : acked * 100 / (acked + waiting));
     show(text);
     return TF_NEVER;
+}
+
+tf_time tf_progress_file(tf_file_meter *meter, const char *name)
+{
+    char text[TEXT_MAX];
+    char pace[TEXT_MAX / 2] = "";
+    const tf_time now = tf_edge_now();
+    if (!meter->is_shown || meter->done >= meter->total) {
+        tf_err_set_status("");
+        return TF_NEVER;
+    }
+    if (now < meter->next) {
+        return meter->next - now;
+    }
+    meter->next = now + INTERVAL_MS * TF_MS;
+    if (meter->moved > 0 && now > meter->started) {
+        const double rate = (double)meter->moved * (double)TF_SECOND / (double)(now - meter->started);
+        const uint64_t seconds = (uint64_t)((double)(meter->total - meter->done) / rate) + 1;
+        (void)snprintf(pace, sizeof(pace), ", %.1f %s/s, %" PRIu64 ":%02" PRIu64 " left", rate / (rate < 1e6 ? 1e3 : 1e6),
+                       rate < 1e6 ? "kB" : "MB", seconds / 60, seconds % 60);
+    }
+    const int width = (int)strlen(BAR);
+    const int percent = (int)(100.0 * (double)meter->done / (double)meter->total);
+    const int len = snprintf(text, sizeof(text), "[%-*.*s] %d%%%s: ", width, percent * width / 100, BAR, percent, pace);
+    (void)snprintf(text + len, sizeof(text) - (size_t)len, "%s", name);
+    show(text);
+    return INTERVAL_MS * TF_MS;
 }

@@ -18,4 +18,18 @@ typedef struct tf_spool_meter {
 /* Shows the state of a spool, a few times a second at most. Returns how soon to call it again, or TF_NEVER. */
 tf_time tf_progress_spool(tf_spool_meter *meter, uint64_t acked, uint64_t waiting);
 
+/* Zero-initialize it. The amounts are bytes. */
+typedef struct tf_file_meter {
+    bool is_shown;
+    uint64_t total;
+    uint64_t done;
+    uint64_t moved;  /* since `started` */
+    tf_time started; /* 0: not yet */
+    tf_time next;
+} tf_file_meter;
+
+/* Shows a bar with the rate and the remaining time, or erases it if nothing is left. Returns how soon to call it again,
+ * or TF_NEVER. */
+tf_time tf_progress_file(tf_file_meter *meter, const char *name);
+
 #endif

@@ -11,7 +11,7 @@ static const struct {
     const char *typed;
     const char *meant;
 } synonyms[] = {
-    {"send", "pub"},      {"produce", "pub"},    {"receive", "sub"},    {"consume", "sub"},   {"listen", "sub"},
+    {"cp", "send"},       {"produce", "pub"},    {"upload", "send"},    {"consume", "sub"},   {"listen", "sub"},
     {"tail", "sub"},      {"read", "cat"},       {"server", "relay"},   {"broker", "relay"},  {"start", "relay"},
     {"run", "relay"},     {"topic", "channel"},  {"topics", "channel"}, {"ticket", "invite"}, {"join", "enroll"},
     {"genkey", "keygen"}, {"validate", "check"}, {"verify", "check"},   {"list", "ls"},       {"show", "info"},
