@@ -6,6 +6,7 @@ import os
 import fleet_life
 import lib
 import machine
+import metered_site
 
 PART = 1_000_000
 FILES = '[channel "files/*"]\nread = group:cars, group:ops\nwrite = group:ops\nmanage = group:ops\nlatest = yes\n'
@@ -194,6 +195,23 @@ def test_download_that_exceeds_a_small_disk_passes_with_a_reader(world):
         receive(car, "files/a", 120)
         fleet.wait_row("car1", waiting=0, stall_reason="", store="ok")
         car.stop()
+
+
+def test_row_names_the_files_that_wait_for_an_unmetered_uplink(world):
+    with metered_site.open_site(world) as site:
+        site.start()
+        site.unplug("wlan0")
+        lib.until(lambda: site.depot.admin.status()["peers"], lambda peers: any(p["traffic"]["metered"] for p in peers))
+        site.operator("pub", "depot", "files/all/fw", "--count", "3").ends(lib.OK)
+        site.on_car("pub", "ops/files", "--count", "2").ends(lib.OK)
+        reason = "ops/files waits for an unmetered uplink"
+        site.wait_row(waiting=3, held=3, backlog=2, stalled=False, stall_reason=reason)
+        text = site.depot.command("status")
+        assert "3 waiting (3 for an unmetered uplink)" in text and reason in text, text
+        assert reason in site.car.command("status")
+        assert all(bridge["state"] == "running" for bridge in site.car.admin.status()["bridges"])
+        site.plug("wlan0")
+        site.wait_row(waiting=0, held=0, backlog=0, stall_reason="")
 
 
 fleet_life.on_both_stores(globals())
