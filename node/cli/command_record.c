@@ -15,6 +15,7 @@ static const char *const state_names[] = {
     [TF_COMMAND_READY] = "ready",     [TF_COMMAND_RUNNING] = "running",         [TF_COMMAND_DONE] = "done",
     [TF_COMMAND_FAILED] = "failed",   [TF_COMMAND_INTERRUPTED] = "interrupted", [TF_COMMAND_EXPIRED] = "expired",
     [TF_COMMAND_WAITING] = "waiting", [TF_COMMAND_OVERDUE] = "overdue",         [TF_COMMAND_UNKNOWN] = "unknown",
+    [TF_COMMAND_OK] = "ok",           [TF_COMMAND_INCOMPLETE] = "incomplete",
 };
 
 const char *tf_command_state_name(tf_command_state state)

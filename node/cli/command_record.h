@@ -17,7 +17,10 @@ typedef enum tf_command_state {
     /* These describe a command without a record, and are never published. */
     TF_COMMAND_WAITING,
     TF_COMMAND_OVERDUE,
-    TF_COMMAND_UNKNOWN
+    TF_COMMAND_UNKNOWN,
+    /* These describe a file. */
+    TF_COMMAND_OK,
+    TF_COMMAND_INCOMPLETE /* its last part is not stored */
 } tf_command_state;
 
 typedef struct tf_command_record {

@@ -27,7 +27,8 @@ const tf_help_page tf_help_pages[] = {
     },
     {
         .command = "cat",
-        .text = "With --results, it shows what became of commands: cat depot 'cmd/*' --results 'ops/*/results'\n",
+        .text = "With --results, it shows what became of commands: cat depot 'cmd/*' --results 'ops/*/results'\n"
+                "It also shows who has each file: cat depot 'files/*' --results 'ops/*/received'\n",
         .example = "twofold pub local news hello\n"
                    "twofold cat local news --from 1h\n",
     },

@@ -6,6 +6,7 @@
 
 #include "node/base/bridge_id.h"
 #include "node/base/name.h"
+#include "node/cli/file_part.h"
 #include "node/sys/text.h"
 #include "proto/amounts.h"
 #include "proto/map.h"
@@ -23,8 +24,9 @@ typedef struct array {
 
 typedef struct command {
     tf_activity message; /* it owns its id and body */
-    uint64_t hash;       /* of the client id that a bridge gives it */
+    uint64_t hash;       /* of the client id that a bridge gives it; of a file, the key of its short hash */
     bool is_shown;
+    bool is_incomplete; /* of a file */
 } command;
 
 typedef struct command_channel {
@@ -38,6 +40,7 @@ typedef struct report {
     tf_command_state state;
     unsigned exit;
     uint64_t time_ms;
+    uint64_t file_hash;
 } report;
 
 /* The times are by the clock of the relay that has the commands. */
@@ -56,6 +59,7 @@ typedef struct vehicle {
 struct tf_outcomes {
     const char *commands_pattern;
     const char *results_pattern;
+    bool is_for_files;
     array commands;
     array channels;
     array vehicles;
@@ -96,6 +100,22 @@ static tf_slice vehicle_name(const char *pattern, const char *channel)
     return level_at(channel, (size_t)tf_min(strcspn(pattern, "*"), strlen(channel)));
 }
 
+/* The subfolder in which `receive` puts the file of this channel, if it follows all files. */
+static tf_slice subfolder_of(const char *channel, char out[TF_SUBFOLDER_MAX + 1])
+{
+    tf_slice origin;
+    out[0] = '\0';
+    if (tf_file_origin(TF_FILES_PREFIX "*", channel, true, &origin)) {
+        tf_file_subfolder(origin, out);
+    }
+    return tf_slice_str(out);
+}
+
+static uint64_t name_key(const tf_outcomes *o, tf_slice name)
+{
+    return XXH3_64bits_withSeed(name.data, name.len, o->seed);
+}
+
 static bool is_for_all(const command_channel *channel)
 {
     return strchr(channel->name, '/') == NULL;
@@ -109,6 +129,7 @@ tf_outcomes *tf_outcomes_new(const char *commands, const char *results)
     if (o != NULL) {
         o->commands_pattern = commands;
         o->results_pattern = results;
+        o->is_for_files = tf_is_below_files(tf_slice_str(commands));
         o->seed = tf_rand_u64(tf_edge_rand());
         tf_map_init(&o->vehicle_by_name, tf_edge_mem(), o->seed);
         tf_map_init(&o->report_by_key, tf_edge_mem(), o->seed);
@@ -171,43 +192,69 @@ static tf_err add_channel(tf_outcomes *o, const char *name)
     return err;
 }
 
-tf_err tf_outcomes_add_command(tf_outcomes *o, const char *channel, const tf_activity *message, bool is_shown)
+static tf_err add_command(tf_outcomes *o, const char *channel, const tf_activity *message, command added)
 {
-    const tf_slice body = is_shown ? message->body : (tf_slice){};
+    const tf_slice body = added.is_shown ? message->body : (tf_slice){};
     tf_err err = add_channel(o, channel);
     err = err != TF_OK ? err : append(o, &o->commands, sizeof(command), message->id.len + body.len);
     if (err != TF_OK) {
         return err;
     }
-    const tf_slice parts[] = {message->id, tf_slice_of(message->sender.bytes, TF_NODE_ID_LEN), message->client_id,
-                              message->meta, message->body};
     const char *id_copy = tf_text_copy(message->id);
     const char *body_copy = tf_text_copy(body);
-    ((command *)o->commands.items)[o->commands.count - 1] =
-        (command){.message = {.seq = message->seq,
-                              .id = tf_slice_of(id_copy, message->id.len),
-                              .timestamp_ms = message->timestamp_ms,
-                              .body = tf_slice_of(body_copy, body.len),
-                              .expires_ms = message->expires_ms},
-                  .hash = tf_bridge_id_hash(parts, sizeof(parts) / sizeof(parts[0])),
-                  .is_shown = is_shown};
+    added.message = (tf_activity){.seq = message->seq,
+                                  .id = tf_slice_of(id_copy, message->id.len),
+                                  .timestamp_ms = message->timestamp_ms,
+                                  .body = tf_slice_of(body_copy, body.len),
+                                  .expires_ms = message->expires_ms};
+    ((command *)o->commands.items)[o->commands.count - 1] = added;
     ((command_channel *)o->channels.items)[o->channels.count - 1].end = o->commands.count;
     return id_copy != NULL && body_copy != NULL ? TF_OK : TF_ERR_NOMEM;
 }
 
+/* Its body becomes the hash and the path, as a report has them. */
+static tf_err add_file(tf_outcomes *o, const char *channel, const tf_activity *message)
+{
+    tf_file_part part;
+    char subfolder[TF_SUBFOLDER_MAX + 1];
+    char text[TF_FILE_REPORT_MAX];
+    if (tf_file_part_read(message->meta, message->body.len, &part) != NULL) {
+        return TF_OK;
+    }
+    const char *slash = subfolder_of(channel, subfolder).len > 0 ? "/" : "";
+    (void)snprintf(text, sizeof(text), "%.*s %s%s%s", TF_HASH_SHORT_DIGITS, part.sha256.text, subfolder, slash,
+                   part.name);
+    tf_activity shown = *message;
+    shown.body = tf_slice_str(text);
+    return add_command(o, channel, &shown,
+                       (command){.hash = name_key(o, tf_slice_of(text, TF_HASH_SHORT_DIGITS)),
+                                 .is_shown = true,
+                                 .is_incomplete = !tf_file_part_is_last(&part)});
+}
+
+tf_err tf_outcomes_add_command(tf_outcomes *o, const char *channel, const tf_activity *message, bool is_shown)
+{
+    if (o->is_for_files) {
+        return is_shown ? add_file(o, channel, message) : TF_OK;
+    }
+    const tf_slice parts[] = {message->id, tf_slice_of(message->sender.bytes, TF_NODE_ID_LEN), message->client_id,
+                              message->meta, message->body};
+    return add_command(
+        o, channel, message,
+        (command){.hash = tf_bridge_id_hash(parts, sizeof(parts) / sizeof(parts[0])), .is_shown = is_shown});
+}
+
 uint64_t tf_outcomes_records_from(const tf_outcomes *o, uint64_t now_ms)
 {
+    if (o->is_for_files && o->commands.count > 0) { /* a vehicle may have had the same file long ago */
+        return 0;
+    }
     const command *commands = o->commands.items;
     uint64_t oldest = UINT64_MAX;
     for (size_t i = 0; i < o->commands.count; i++) {
         oldest = commands[i].is_shown ? tf_min(oldest, tf_min(commands[i].message.timestamp_ms, now_ms)) : oldest;
     }
     return oldest == UINT64_MAX ? oldest : oldest - tf_min(oldest, CLOCK_STEP_MS);
-}
-
-static uint64_t name_key(const tf_outcomes *o, tf_slice name)
-{
-    return XXH3_64bits_withSeed(name.data, name.len, o->seed);
 }
 
 /* NULL: it has no channel of results. */
@@ -219,6 +266,10 @@ static vehicle *find_vehicle(const tf_outcomes *o, tf_slice name)
 
 static vehicle *find_addressee(const tf_outcomes *o, const command_channel *channel)
 {
+    char subfolder[TF_SUBFOLDER_MAX + 1];
+    if (o->is_for_files) {
+        return find_vehicle(o, subfolder_of(channel->name, subfolder));
+    }
     return is_for_all(channel) ? NULL : find_vehicle(o, vehicle_name(o->commands_pattern, channel->name));
 }
 
@@ -314,17 +365,26 @@ static void set_running(tf_outcomes *o, size_t index, uint64_t time_ms)
     o->reading.running = index;
 }
 
+/* Adds an empty report if the key has none. */
+static tf_err index_of_report(tf_outcomes *o, uint64_t key, size_t *index)
+{
+    tf_err err = TF_OK;
+    if (!tf_map_get(&o->report_by_key, key, NULL)) {
+        err = append(o, &o->reports, sizeof(report), MAP_ENTRY_BYTES);
+        err = err != TF_OK ? err : tf_map_put(&o->report_by_key, key, o->reports.count);
+    }
+    *index = (size_t)tf_map_value(&o->report_by_key, key) - 1;
+    return err;
+}
+
 static tf_err add_report(tf_outcomes *o, const vehicle *v, const tf_command_record *record, uint64_t time_ms)
 {
-    const uint64_t key = report_key(o, v, record->source_seq, record->source_hash, record->source_time_ms);
-    if (!tf_map_get(&o->report_by_key, key, NULL)) {
-        tf_err err = append(o, &o->reports, sizeof(report), MAP_ENTRY_BYTES);
-        err = err != TF_OK ? err : tf_map_put(&o->report_by_key, key, o->reports.count);
-        if (err != TF_OK) {
-            return err;
-        }
+    size_t index = 0;
+    const tf_err err =
+        index_of_report(o, report_key(o, v, record->source_seq, record->source_hash, record->source_time_ms), &index);
+    if (err != TF_OK) {
+        return err;
     }
-    const size_t index = (size_t)tf_map_value(&o->report_by_key, key) - 1;
     report *known = (report *)o->reports.items + index;
     if (known->state == TF_COMMAND_DONE || known->state == TF_COMMAND_FAILED) {
         return TF_OK; /* the late record of an agent that was replaced must not hide an outcome */
@@ -334,6 +394,36 @@ static tf_err add_report(tf_outcomes *o, const vehicle *v, const tf_command_reco
         set_running(o, index, time_ms);
     }
     return TF_OK;
+}
+
+static uint64_t path_key(const tf_outcomes *o, const vehicle *v, tf_slice path)
+{
+    return report_key(o, v, 0, name_key(o, path), 0);
+}
+
+/* With its slash. It is empty if the path has no subfolder. */
+static tf_slice subfolder_in(tf_slice path)
+{
+    const uint8_t *slash = memchr(path.data, '/', path.len);
+    return tf_slice_of(path.data, slash != NULL ? (size_t)(slash - path.data) + 1 : 0);
+}
+
+/* The last report on a path counts. An empty one on its subfolder says that the vehicle gets such files. */
+static tf_err add_file_report(tf_outcomes *o, const vehicle *v, const tf_activity *message)
+{
+    tf_file_report file;
+    size_t index = 0;
+    if (!tf_file_report_read(message->body, &file)) {
+        return TF_OK;
+    }
+    tf_err err = index_of_report(o, path_key(o, v, subfolder_in(file.path)), &index);
+    err = err != TF_OK ? err : index_of_report(o, path_key(o, v, file.path), &index);
+    if (err == TF_OK) {
+        ((report *)o->reports.items)[index] = (report){.state = file.is_ok ? TF_COMMAND_OK : TF_COMMAND_FAILED,
+                                                       .time_ms = message->timestamp_ms,
+                                                       .file_hash = name_key(o, file.hash)};
+    }
+    return err;
 }
 
 tf_err tf_outcomes_add_record(tf_outcomes *o, const char *channel, const tf_activity *message)
@@ -346,6 +436,9 @@ tf_err tf_outcomes_add_record(tf_outcomes *o, const char *channel, const tf_acti
         o->reading.running = NONE;
     }
     note_sequence(o, v, message);
+    if (o->is_for_files) {
+        return add_file_report(o, v, message);
+    }
     tf_command_record record;
     if (!tf_command_record_read(message->body, &record)) {
         return TF_OK;
@@ -453,10 +546,55 @@ static bool visit_channel(tf_outcomes *o, const command_channel *channel, const 
     return goes_on;
 }
 
+static const report *find_path(const tf_outcomes *o, const vehicle *v, tf_slice path)
+{
+    const uint64_t found = tf_map_value(&o->report_by_key, path_key(o, v, path));
+    return found != 0 ? (const report *)o->reports.items + found - 1 : NULL;
+}
+
+/* A file is for the vehicle that its subfolder names, for all, or for those that have had files in that subfolder. If
+ * there is none, one row has the subfolder in place of a vehicle. */
+static bool visit_file(tf_outcomes *o, const command_channel *channel, const visitor *to)
+{
+    const command *file = (const command *)o->commands.items + channel->begin;
+    const tf_slice body = file->message.body;
+    const tf_slice path = tf_slice_of(body.data + TF_HASH_SHORT_DIGITS + 1, body.len - TF_HASH_SHORT_DIGITS - 1);
+    const tf_slice subfolder = subfolder_in(path);
+    const tf_slice name = tf_slice_of(path.data + subfolder.len, path.len - subfolder.len);
+    const vehicle *addressee = find_addressee(o, channel);
+    const vehicle *vehicles = addressee != NULL ? addressee : o->vehicles.items;
+    const tf_outcome unreported = {.vehicle = tf_slice_of(path.data, subfolder.len - (subfolder.len > 0)),
+                                   .channel = channel->name,
+                                   .command = &file->message,
+                                   .state = file->is_incomplete ? TF_COMMAND_INCOMPLETE : TF_COMMAND_WAITING};
+    const bool is_for_each = tf_slice_eq(subfolder, tf_slice_str("all/"));
+    bool has_row = false;
+    for (size_t at = 0; at < (addressee != NULL ? 1 : o->vehicles.count); at++) {
+        const vehicle *v = &vehicles[at];
+        const report *last = find_path(o, v, path);
+        last = last != NULL ? last : find_path(o, v, name); /* from a receiver of only this subfolder */
+        const bool is_reported = last != NULL && last->file_hash == file->hash;
+        if (v != addressee && (v->is_removed || !(is_reported || is_for_each || find_path(o, v, subfolder) != NULL))) {
+            continue;
+        }
+        tf_outcome row = unreported;
+        row.vehicle = tf_slice_str(v->name);
+        row.state = is_reported ? last->state : row.state;
+        row.reported_ms = is_reported ? last->time_ms : 0;
+        has_row = true;
+        if (!to->visit(to->ctx, &row)) {
+            return false;
+        }
+    }
+    return has_row || to->visit(to->ctx, &unreported);
+}
+
 void tf_outcomes_visit(tf_outcomes *o, uint64_t now_ms, bool (*visit)(void *ctx, const tf_outcome *outcome), void *ctx)
 {
     const visitor to = {.visit = visit, .ctx = ctx, .now_ms = now_ms};
     const command_channel *channels = o->channels.items;
-    for (size_t i = 0; i < o->channels.count && visit_channel(o, &channels[i], &to); i++) {
+    bool goes_on = true;
+    for (size_t i = 0; goes_on && i < o->channels.count; i++) {
+        goes_on = o->is_for_files ? visit_file(o, &channels[i], &to) : visit_channel(o, &channels[i], &to);
     }
 }

@@ -1,4 +1,6 @@
 /* cat --results: joins commands with the records of the vehicles' agents, and tells the state of each.
+ * Below TF_FILES_PREFIX, the last part of each channel's file takes the place of the commands, and the reports of
+ * `receive` that of the records.
  *
  * Add all commands, then all channels of results, then their records, each channel's messages together and in order.
  * The functions that add return TF_ERR_NOMEM, or TF_ERR_LIMIT_BYTES beyond TF_OUTCOMES_BYTES_MAX. */

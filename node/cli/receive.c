@@ -350,8 +350,11 @@ static int forget_cursor(receiver *r)
 
 static int subscribe(receiver *r)
 {
-    const tf_sub_options options = {
-        .start = TF_START_FIRST, .durable = tf_slice_str(r->cursor), .awaits = true, .cookie = SUBSCRIPTION};
+    const tf_sub_options options = {.start = TF_START_FIRST,
+                                    .durable = tf_slice_str(r->cursor),
+                                    .awaits = true,
+                                    .has_full_windows = true,
+                                    .cookie = SUBSCRIPTION};
     const tf_err err = tf_sub_new(r->cli.peer, tf_slice_str(r->channels), &options, &r->confirmer.subscription);
     return err == TF_OK ? -1 : tf_cli_error(&r->cli, err);
 }

@@ -14,6 +14,7 @@ typedef struct tf_sub_options {
     bool awaits;        /* a missing channel is not refused, but delivered once it exists */
     uint64_t cookie;    /* returned in its events */
     tf_pattern_share share;
+    bool has_full_windows; /* for large messages on many channels; the program must then take its events promptly */
 } tf_sub_options;
 
 /* The start of a subscription that gives none. A new durable name gets the messages that have waited for it. */

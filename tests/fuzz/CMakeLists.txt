@@ -49,7 +49,11 @@ tf_fuzz(mp LINK tf_proto)
 tf_fuzz(name_servers VARIATIONS 2000 LINK tf_node)
 tf_fuzz(negotiate LINK tf_node)
 tf_fuzz(open LINK tf_handshake)
-tf_fuzz(outcomes VARIATIONS 2000 SOURCES ${cli}/command_record.c ${cli}/outcomes.c LINK tf_app PkgConfig::JANSSON)
+set(file_part ${cli}/file_hash.c ${cli}/file_part.c)
+tf_fuzz(outcomes VARIATIONS 2000 SOURCES ${cli}/command_record.c ${cli}/outcomes.c ${file_part}
+    LINK tf_app PkgConfig::JANSSON)
+tf_fuzz(file_part VARIATIONS 2000 SOURCES ${cli}/command_record.c ${cli}/outcomes.c ${file_part}
+    LINK tf_app PkgConfig::JANSSON)
 tf_fuzz(output VARIATIONS 1000 SOURCES ${cli}/output.c LINK tf_app)
 tf_fuzz(pipe VARIATIONS 500 LINK tf_node)
 if(TARGET PkgConfig::LIBPQ)

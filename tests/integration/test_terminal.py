@@ -129,4 +129,5 @@ def test_every_option_in_the_help_is_completed(world):
     lib.check_rows(world, [(["completion", *rest], lib.USAGE, "bash, zsh or fish") for rest in ([], ["csh"])])
 
 
-lib.main(globals())
+if __name__ == "__main__":
+    lib.main(globals())
