@@ -106,6 +106,7 @@ void files_write_vehicle(const vehicle *v)
     add(&out, "bridge \"fleet\"", "push = parts/* cars/{self}/parts");
     set(&out, "mqtt", "anonymous = yes");
     unset(&out, "channel \"*\"", "write"); /* with any rule in the file, MQTT clients would need rights */
+    unset(&out, "channel \"files/*\"", "write");
     set(&out, "topic \"alarm/#\"", "channel = up/alarm");
     set(&out, "topic \"data/#\"", "channel = up/data");
     set(&out, "topic \"photo/#\"", "channel = up/photo");
