@@ -95,6 +95,10 @@ def check_unless_paused(is_right, limit, detail):
     assert is_right, detail
 
 
+class Overtaken(AssertionError):
+    """Messages were deleted while `cat` was reading them."""
+
+
 class Hang(AssertionError):
     """Raised wherever a test is when its time is up."""
 
@@ -112,10 +116,14 @@ def until(look, accept=bool):
     """Polls look() for a state that no output announces, and returns the value that accept() takes."""
     seen, pause = "nothing yet", 0.02
     with waiting(lambda: f"for a state; the last one seen was: {seen!r:.2000}"):
-        while not accept(seen := look()):
+        while True:
+            try:
+                if accept(seen := look()):
+                    return seen
+            except Overtaken as error:  # it has looked during the change that it waits for
+                seen = error
             time.sleep(pause)
             pause = min(pause * 1.5, 0.5)  # most looks start a process
-    return seen
 
 
 def with_enough_time(attempt):
@@ -237,6 +245,8 @@ class Program:
     def ends(self, status):
         """Asserts the exit status; what it wrote to stdout, and to stderr without waiting notices."""
         got = self.wait()
+        if (status, got) == (OK, NEGATIVE) and re.search("^twofold cat: (.*: )?gap: trimmed: ", self.err.text(), re.M):
+            raise Overtaken(f"{self.shown()} met a deletion; stderr: {self.err.tail()}")
         assert got == status, f"{self.shown()} ended with {got}, not {status}; stderr: {self.err.tail()}"
         return b"" if self.out is None else bytes(self.out.data), without_notices(self.err.text())
 
