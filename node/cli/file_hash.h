@@ -1,4 +1,4 @@
-/* SHA-256 of files and of words, as lowercase hexadecimal text. */
+/* SHA-256 of bytes, words and files, as lowercase hexadecimal text. */
 #ifndef TF_NODE_CLI_FILE_HASH_H
 #define TF_NODE_CLI_FILE_HASH_H
 

@@ -3,9 +3,8 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include <openssl/sha.h>
-
 #include "node/base/name.h"
+#include "node/cli/file_hash.h"
 #include "node/cli/progress.h"
 #include "node/cli/pub_input.h"
 #include "node/cli/pub_reserve.h"
@@ -261,9 +260,8 @@ static tf_time drop_spooled(pub *p)
 
 /* -- sending ------------------------------------------------------------------------------------------------------- */
 
-static tf_slice client_id(const pub *p, tf_slice body, char hash[2 * SHA256_DIGEST_LENGTH + 1])
+static tf_slice client_id(const pub *p, tf_slice body, tf_hash *hash)
 {
-    unsigned char digest[SHA256_DIGEST_LENGTH];
     switch (p->ids) {
     case PUB_IDS_MADE:
         return tf_slice_of(NULL, 0);
@@ -272,11 +270,8 @@ static tf_slice client_id(const pub *p, tf_slice body, char hash[2 * SHA256_DIGE
     case PUB_IDS_LINE:
         return body;
     case PUB_IDS_SHA256:
-        (void)SHA256(body.data, body.len, digest);
-        for (size_t i = 0; i < sizeof(digest); i++) {
-            (void)snprintf(hash + 2 * i, 3, "%02x", digest[i]);
-        }
-        return tf_slice_str(hash);
+        *hash = tf_hash_of_bytes(body);
+        return tf_slice_str(hash->text);
     }
     TF_UNREACHABLE();
 }
@@ -360,7 +355,7 @@ static bool spool_one(pub *p, const tf_remote_send_args *send, tf_dating dating)
 /* Takes the message that the input gave. */
 static bool take(pub *p, tf_slice body)
 {
-    char hash[2 * SHA256_DIGEST_LENGTH + 1];
+    tf_hash hash;
     if (p->ids == PUB_IDS_GIVEN && p->input.taken > 0) {
         p->code = tf_usage("pub", "--id applies to a single message, but the input has more; use --id-from");
         return false;
@@ -368,7 +363,7 @@ static bool take(pub *p, tf_slice body)
     if (p->ids == PUB_IDS_LINE) {
         body = without_editor_marks(body);
     }
-    tf_remote_send_args send = {.client_id = client_id(p, body, hash),
+    tf_remote_send_args send = {.client_id = client_id(p, body, &hash),
                                 .meta = tf_slice_str(p->meta),
                                 .body = body,
                                 .expires_ms = p->expires == 0 ? 0 : tf_edge_wall_ms() + (int64_t)(p->expires / TF_MS),
