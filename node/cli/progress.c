@@ -126,8 +126,8 @@ tf_time tf_progress_file(tf_file_meter *meter, const char *name)
     if (meter->moved > 0 && now > meter->started) {
         const double rate = (double)meter->moved * (double)TF_SECOND / (double)(now - meter->started);
         const uint64_t seconds = (uint64_t)((double)(meter->total - meter->done) / rate) + 1;
-        (void)snprintf(pace, sizeof(pace), ", %.1f %s/s, %" PRIu64 ":%02" PRIu64 " left", rate / (rate < 1e6 ? 1e3 : 1e6),
-                       rate < 1e6 ? "kB" : "MB", seconds / 60, seconds % 60);
+        (void)snprintf(pace, sizeof(pace), ", %.1f %s/s, %" PRIu64 ":%02" PRIu64 " left",
+                       rate / (rate < 1e6 ? 1e3 : 1e6), rate < 1e6 ? "kB" : "MB", seconds / 60, seconds % 60);
     }
     const int width = (int)strlen(BAR);
     const int percent = (int)(100.0 * (double)meter->done / (double)meter->total);

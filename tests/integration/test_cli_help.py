@@ -208,6 +208,8 @@ SHARED = {
     "pub": (then("twofold cat local temperature"), "^-5$"),
     "sub": (beside_relay, "^hello$"),
     "cat": (beside_relay, "^hello$"),
+    "send": (beside_relay, "^sent [0-9a-f]{12} city.map$"),
+    "receive": (then("cat in/all/city.map"), "^streets$"),
     "channel": (beside_relay, "^news "),
     "channel ls": (beside_relay, r"\A.*\nnews .*\n\Z"),
     "channel info": (beside_relay, "^state +open"),

@@ -44,7 +44,7 @@ def test_manual_has_every_option_and_no_other(world):
     known = {"--help", "--name", "-x"}
     for command in ("relay", "pub", "sub", "cat", "channel", "ping", "serve", "call", "ref", "backup", "restore",
                     "store", "keygen", "forward", "token", "status", "reload", "invite", "enroll", "peer",
-                    "members", "example"):
+                    "members", "example", "send", "receive"):
         options = options_in_help(world, command)
         assert options, command
         described = {option for option in options if re.search(rf"(?<![\w-]){option}(?![\w-])", page)}

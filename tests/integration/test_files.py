@@ -46,8 +46,8 @@ class Site:
     def send(self, channel, name, data, *options):
         """Returns the first word of the result."""
         self.world.write(name, data)
-        state, digest, printed = self.run("send", channel, name, *options).succeeds().decode().rstrip("\n").split(" ", 2)
-        assert (digest, printed) == (short_hash(data), name)
+        state, rest = self.run("send", channel, name, *options).succeeds().decode().split(" ", 1)
+        assert rest == f"{short_hash(data)} {name}\n"
         return state
 
     def receive(self, channel, count, *options, folder="in"):
@@ -299,7 +299,8 @@ def test_terminal_shows_progress_and_erases_it(world):
 def operator_sees_who_has_each_file(world, store):
     def rows(pattern="files/*"):
         out = fleet.run("cat", pattern, "--results", "ops/*/received").ends(lib.OK)[0]
-        return [(vehicle, state, body) for vehicle, _, state, body in (row.split("\t") for row in out.decode().splitlines())]
+        lines = (line.split("\t") for line in out.decode().splitlines())
+        return [(vehicle, state, body) for vehicle, _, state, body in lines]
 
     def send(channel, data):
         world.write("fw.img", data)
