@@ -10,7 +10,7 @@
 #include "proto/amounts.h"
 
 #define BLOCK_BYTES (128u << 10)
-#define BYTES_PER_PAUSE (8 * BLOCK_BYTES)
+#define BYTES_PER_PAUSE (1u << 20)
 #define WORDS_BYTES_MAX 1024u
 
 static tf_hash text_of(const uint8_t sum[SHA256_DIGEST_LENGTH])

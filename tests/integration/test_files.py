@@ -350,4 +350,29 @@ def test_vehicle_keeps_parts_until_each_receiver_has_them(world):
     assert "write right" in car.run("send", "files/all", world.write("other", "x")).ends(lib.REFUSED)[1]
 
 
+@depots.on_both_stores
+def withdrawn_file_can_be_sent_again(world, store):
+    fleet, data = Fleet(world, store), content(PART + 1)
+    receiver = Car(fleet, "car1").run("receive", "files/*", "in", "--report", "ops/received")
+    for count in 1, 2, 3:
+        assert fleet.run("send", "files/all", world.write("fw.img", data)).succeeds().startswith(b"sent")
+        receiver.out.wait_lines(count)
+        assert Path(world.path("in/all/fw.img")).read_bytes() == data
+        os.remove(world.path("in/all/fw.img"))
+        fleet.run("channel delete", "files/all/fw.img").succeeds()
+    until(lambda: fleet.run("cat", "ops/*/received").succeeds().count(b"ok ") == 3)
+
+
+def test_files_pass_a_relay_of_the_last_release(world):
+    old = depots.Node(world, "old", "[node]\naccept = any\n", program=releases.binary(world))
+    for channel, pattern in ("files/all", "files/all/*"), ("queue", "queue"):
+        for data in content(PART + 1), content(2 * PART):
+            world.write("fw.img", data)
+            for state in b"sent", b"unchanged":
+                assert world.twofold("send", old.relay.uri, channel, "fw.img").succeeds().startswith(state)
+            world.twofold("receive", old.relay.uri, pattern, "in", "-n", "1", "--report", "reports").succeeds()
+            assert files_in(world, "in")["fw.img"] == data
+
+
+releases.allow_build_time(globals())
 lib.main(globals())
