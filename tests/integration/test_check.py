@@ -47,7 +47,7 @@ def test_rights_that_leave_out_the_group_are_named(world):
             ("all/*" + granted, 'all/*"]\nread = group:team', "cannot pull all/*"),
             ("all/files" + granted, 'all/files"]\nread = group:Team@east', "cannot pull all/files"),
             ('to/{peer}"]\nread = {peer}', 'to/{peer}"]\nread = any', "cannot pull to/{self}:"),
-            ('"to/{peer}/*"', '"too/{peer}/*"', "cannot pull to/{self}/*: it needs a [channel] section"),
+            ('"to/{peer}/', '"too/{peer}/', "cannot pull to/{self}/*: it needs a [channel] section"),
             ('"live/*"', '"life/*"', "cannot pull live/*: it needs a [channel] section"),
             ("api/*" + granted, 'api/*"]\nread = any', "cannot call api/*"),
             ("22\nallow = group:team@east", "22\nallow = any", "cannot use ssh")):
@@ -73,14 +73,14 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
     rows = [("mqtt-depot", "max_age = 3650d", "max_age = 7d", '"settings"', "max_age = 3650d"),
             ("mqtt-vehicle", "\n# With start", f"max_age = 30d\n{limit}#", '[bridge "fleet"]', "31 days"),
             ("mqtt-vehicle", "\nstart = all", "", '"settings"', "start = all"),
-            ("mqtt-vehicle", "\npush =", "\npull = all cmd\npush =", '"all"', "without commands"),
-            ("mqtt-vehicle", "\npush =", "\npull = all* cmd\npush =", '"all*"', "into a new channel of their own"),
+            ("mqtt-vehicle", "\npush = up", "\npull = all cmd\npush = up", '"all"', "without commands"),
+            ("mqtt-vehicle", "\npush = up", "\npull = all* cmd\npush = up", '"all*"', "into a new channel of their own"),
             ("mqtt-depot", '"fleet/data"]', '"fleet/*"]', '"fleet/*"', "for each listed channel"),
             ("mqtt-depot", '[channel "mqtt"]', wider, '"fleet/*"', "for each listed channel"),
             ("mqtt-depot", "keep_unread = yes\n\n#", "#", '"fleet/data"', "max_bytes also deletes unread"),
             ("vehicle", "# Operators", limit + '[channel "up/gps"]\nmax_age = 30d\nkeep_unread = no\n#',
              '"up/gps"', "31 days"),
-            ("vehicle", "latest = yes", "max_age = 7d", '"files/*"', "max_bytes also deletes unread"),
+            ("vehicle", "latest = yes\npriority = low", "max_age = 7d", '"files/*"', "max_bytes also deletes unread"),
             ("vehicle", "pull = files/*", "pull = files/* maps/*", '"maps/*"', "max_bytes"),
             ("mqtt-vehicle", "7d\nmax_bytes = 16MiB", "7d", '"cmd"', "max_bytes")]
     for name, safe, risky, *words in rows:
