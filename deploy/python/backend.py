@@ -68,11 +68,10 @@ def _write_wheel(directory: str, files: dict[str, bytes], platform: str = "any")
 
 
 def _write_full_wheel(directory: str, platform: str, library: str, release: str) -> str:
-    """The folder `release` has the programs, their man pages, large_file.py and the licenses."""
+    """The folder `release` has the programs, their man pages and the licenses."""
     stem = f"twofold-{_version()}"
     files = {**_read(), BUNDLED: Path(library).read_bytes(),
              f"{stem}.data/data/share/man/man5/twofold.conf.5": Path(release, "twofold.conf.5").read_bytes()}
-    files[f"{stem}.data/data/share/doc/twofold/examples/large_file.py"] = Path(release, "large_file.py").read_bytes()
     for program in PROGRAMS:
         files[f"{stem}.data/scripts/{program}"] = Path(release, program).read_bytes()
         files[f"{stem}.data/data/share/man/man1/{program}.1"] = Path(release, program + ".1").read_bytes()
@@ -115,8 +114,7 @@ def _compile(build: Path) -> Path:
     release = build / "wheel"
     (release / "licenses").mkdir(parents=True)
     shutil.copy(ROOT / "LICENSE", release / "licenses/twofold")
-    for path in (build / "node/twofold", build / "tests/harness/twofold-lab", ROOT / "deploy/examples/large_file.py",
-                 *ROOT.glob("deploy/man/twofold*")):
+    for path in (build / "node/twofold", build / "tests/harness/twofold-lab", *ROOT.glob("deploy/man/twofold*")):
         shutil.copy(path, release)
     return release
 

@@ -74,7 +74,7 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
             ("mqtt-vehicle", "\n# With start", f"max_age = 30d\n{limit}#", '[bridge "fleet"]', "31 days"),
             ("mqtt-vehicle", "\nstart = all", "", '"settings"', "start = all"),
             ("mqtt-vehicle", "\npush = up", "\npull = all cmd\npush = up", '"all"', "without commands"),
-            ("mqtt-vehicle", "\npush = up", "\npull = all* cmd\npush = up", '"all*"', "into a new channel of their own"),
+            ("mqtt-vehicle", "\npush = up", "\npull = all* cmd\npush = up", '"all*"', "a new channel of their own"),
             ("mqtt-depot", '"fleet/data"]', '"fleet/*"]', '"fleet/*"', "for each listed channel"),
             ("mqtt-depot", '[channel "mqtt"]', wider, '"fleet/*"', "for each listed channel"),
             ("mqtt-depot", "keep_unread = yes\n\n#", "#", '"fleet/data"', "max_bytes also deletes unread"),

@@ -104,18 +104,30 @@ def test_chat_delivers_text_as_typed_or_tells_the_sender(site):
         chat.ends(OK)
 
 
-@on_site()
-def test_file_above_the_limit_of_messages_arrives_and_spares_them(site):
-    site.member_file = site.member_file.replace("256MiB", "2MiB").replace("512MiB", "4MiB")
+def check_file_outgrows_the_limits_of_messages_and_spares_them(site):
+    site.member_file = site.member_file.replace("256MiB", "2MiB")
     a, b = site.add("a", "b")
     content = os.urandom(4_000_000)
     a.publish("to/b", "note")
     for source, target in ("to/b/files", "private/a/files"), ("all/files", "from/a/files"):
-        a.python(EXAMPLES / "large_file.py", "send", "local", source, site.world.write("map", content)).ends(OK)
+        a.client("send", source, site.world.write("map", content)).ends(OK)
         until(lambda: [row["head"] for row in b.admin.status("?match=" + target)["channels"]] == [4])
-        b.python(EXAMPLES / "large_file.py", "receive", "local", target, site.world.path(target), "--once").ends(OK)
-        assert Path(site.world.path(target), "map").read_bytes() == content
+        for member, channel in (a, source), (b, target):
+            info = member.twofold("channel", "info", "-i", site.world.key("program"), "local", channel, "--json")
+            assert json.loads(info.ends(OK)[0]).get("max_bytes") is None
+        b.client("receive", target, site.world.path(source), "-n", "1").ends(OK)
+        assert Path(site.world.path(source), "map").read_bytes() == content
     assert b.read("inbox/a", 1) == ["note"]
+
+
+@on_site()
+def test_file_outgrows_the_limits_of_a_members_messages(site):
+    check_file_outgrows_the_limits_of_messages_and_spares_them(site)
+
+
+@on_site(example="robot")
+def test_file_outgrows_the_limits_of_a_robots_messages(site):
+    check_file_outgrows_the_limits_of_messages_and_spares_them(site)
 
 
 @on_site(example="robot")

@@ -12,7 +12,9 @@ import group_site
 import lib
 import manual
 import metered_site
+import python_package
 import release_examples
+import releases
 from lib import OK, REFUSED, USAGE, until
 from release_examples import Node
 
@@ -211,29 +213,69 @@ def test_five_lines_lose_no_reading_and_spare_the_sim(world):
         check_backend_only_reads(fleet)
 
 
-@group_site.on_site(lan=False)
-def test_group_with_a_keeper_runs_unedited(site):
+def start_relay_and_keeper(site):
+    """Returns their host, and the commands with which a member joins."""
     site.east.kill()
     server = Host(site.east, "server")
     server.start_relay(manual.block("> group-relay.conf").replace("RELAY_HOST", group_site.RELAYS))
     server.run(manual.block("example keeper"))
     server.start_relay(manual.block("keeper-data"), "twofold status --data keeper-data")
-    join = manual.block("--keeper keeper").replace("YOUR_TICKET", server.run(manual.block("prints YOUR_TICKET")))
+    ticket = server.run(manual.block("prints YOUR_TICKET"))
+    return server, manual.block("--keeper keeper").replace("YOUR_TICKET", ticket)
+
+
+def hand_over_and_sleep(member, relay):
+    until(lambda: member.start("twofold members").out.wait_end(), lambda text: b"has all of this node's" in text)
+    relay.kill()
+
+
+@group_site.on_site(lan=False)
+def test_group_with_a_keeper_runs_unedited(site):
+    _, join = start_relay_and_keeper(site)
     a, b = (Host(group_site.Member(site, name), name) for name in "ab")
     writer = a.start_relay(join)
-    a.run(manual.block("# on a"))
-    until(lambda: a.start("twofold members").out.wait_end(), lambda text: b"has all of this node's messages" in text)
-    writer.kill()
+    a.run(manual.block("# on a\ntwofold pub"))
+    hand_over_and_sleep(a, writer)
     b.start_relay(join.replace("example member", "example robot"))
-    assert b.run(manual.block("# on b")) == "hello"
+    assert b.run(manual.block("# on b\ntwofold sub")) == "hello"
+
+
+@group_site.on_site(lan=False)
+def test_file_and_its_report_pass_a_keeper_between_members_that_sleep_in_turn(site):
+    server, join = start_relay_and_keeper(site)
+    trust = manual.block("&, keepers")
+    server.run(trust.replace("-c member.conf", "--data keeper-data").replace("member.conf", "keeper.conf"))
+    a, b = (Host(group_site.Member(site, name), name) for name in "ab")
+    for member, role in (b, "robot"), (a, "member"):
+        relay = member.start_relay(join.replace("example member", "example " + role))
+        member.run(trust)
+        hand_over_and_sleep(member, relay)
+
+    receive, received = manual.program("receive local 'private/*/files'")
+    read_report, report = manual.program("sub local 'private/*/received'")
+    wake = join.splitlines()[-1]
+    relay = a.start_relay(wake)
+    a.run(manual.block("send local to/b/files"))
+    a.run("twofold send local all/files survey.csv --as public.csv")
+    hand_over_and_sleep(a, relay)
+    for copy in "from/a/files", "kept/b/private/a/files":
+        assert "max_bytes" not in json.loads(server.run(f"twofold channel info local:7422 {copy} --json")), copy
+    relay = b.start_relay(wake)
+    assert b.run(receive) == received.strip()
+    assert b.run("twofold receive local 'from/*/files' received -n 1") == "received/a/public.csv"
+    for name in "survey.csv", "public.csv":
+        assert (b.home / "received/a" / name).read_bytes() == (a.home / "survey.csv").read_bytes()
+    hand_over_and_sleep(b, relay)
+    a.start_relay(wake)
+    assert a.run(read_report) == report.strip()
 
 
 # -- the files of a fleet --
 
 
-def start_depot(world):
-    for name in "depot", "vehicle":
-        world.write(name + ".conf", manual.example(name))
+def start_depot(world, sections=""):
+    world.write("depot.conf", manual.example("depot") + sections)
+    world.write("vehicle.conf", manual.example("vehicle"))
     depot = Node(world, "depot", "depot")
     world.twofold("enroll", depot.invite("ops"), "--as", "depot", "--name", "alice").ends(OK)
     return depot
@@ -304,5 +346,38 @@ def test_first_command_for_all_reaches_a_vehicle_that_is_parked(world):
     car.start()
     assert read(world, car.uri, "cmd", 2) == ["cmd/car1", "first"]
 
+
+# -- the last release's channel of files --
+
+
+def test_saved_vehicle_keeps_its_maps_and_their_stored_files_are_received(world):
+    """The depot has the printed file, and has kept one section. The earlier sender was a Python example."""
+    releases.extract(world.path("release"), "deploy/examples")
+    saved = Path(world.path("release/deploy/examples"))
+    maps = re.search(r'(?ms)^\[channel "maps"].*?(?=^\[|\Z)', (saved / "depot.conf").read_text("utf-8"))[0]
+    depot = start_depot(world, maps)
+    world.write("saved.conf", (saved / "vehicle.conf").read_text("utf-8"))
+    content = os.urandom(2_500_000)
+
+    def run_example(*arguments):
+        python_package.start(world, saved / "large_file.py", *arguments).ends(OK)
+
+    run_example("send", "depot", "maps", world.write("city.map", content))
+    for name, binary in ("car1", releases.binary(world)), ("car2", lib.TWOFOLD):
+        car = Node(world, name, "saved", depot.invite("cars"), binary)
+        release_examples.check_passes(world, car, "up/gps", depot, f"cars/{name}/gps")
+        for written, shown in ("cmd/" + name, "cmd"), ("settings", "settings"):
+            release_examples.check_passes(world, depot, written, car, shown)
+        run_example("receive", car.uri, "maps", name + "-old", "--once")
+        world.twofold("receive", car.uri, "maps", name + "-new", "-n", "1").ends(OK)
+        for folder in name + "-old", name + "-new":
+            assert Path(world.path(folder), "city.map").read_bytes() == content
+
+    world.twofold("send", "depot", "maps", world.write("next.map", "text")).ends(OK)
+    taken_over = world.twofold("receive", car.uri, "maps", "car2-old", "-n", "2").ends(OK)[0]
+    assert taken_over == b"car2-old/city.map\ncar2-old/next.map\n"
+
+
+test_saved_vehicle_keeps_its_maps_and_their_stored_files_are_received.hang = releases.BUILD_SECONDS + lib.HANG
 
 lib.main(globals())

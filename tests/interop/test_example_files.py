@@ -7,6 +7,7 @@ import re
 import shlex
 import shutil
 import sys
+from pathlib import Path
 
 from example_fleet import LOGIN, MB, Fleet, numbers
 from mqtt import clients
@@ -80,16 +81,21 @@ def check_agent_runs_each_waiting_command_once_although_one_cuts_the_power(world
     assert commands(start_agent(), "park") == ["dry", "park"]
 
 
-def check_durable_agent_gets_the_commands_that_waited_for_a_new_card(world, server):
+def check_agent_reports_the_commands_that_waited_for_a_new_card(world, server):
     fleet = Fleet(world, server)
     shutil.rmtree(world.path(fleet.vehicle("car1").stop().data))
-    for body in "wash", "dry":
-        fleet.command("car1", body)
+    fleet.command("car1", "wash")
+    fleet.depot.pub(*LOGIN, "-t", "cars/car1/cmd/mode", "-m", "dry", "-q", "1", "-r").succeeds()
     car = fleet.vehicle("car1", "--replace")
     car.read("cmd", 2)
     os.chmod(world.write("obey", "#!/bin/sh\ncat; echo\n"), 0o755)
-    command = shlex.split(manual.block("--wait-for-channel --exec ./obey").replace("local", car.uri))
+    command = shlex.split(manual.block("--exec ./obey").replace("local", car.uri))
     assert world.twofold(*command[1:], "-n", "2").ends(lib.OK)[0].split() == [b"wash", b"dry"]
+    car.stop().start()
+    fleet.command("car1", "park")
+    assert world.twofold(*command[1:], "-n", "1").ends(lib.OK)[0].split() == [b"park"]
+    lib.until(lambda: fleet.operate("cat", fleet.depot.uri, "cmd/*", "--results", "ops/*/results"),
+              lambda rows: rows == b"car1\t1\tdone\twash\ncar1\t2\tdone\tdry\ncar1\t3\tdone\tpark\n")
 
 
 def check_bridge_neither_overruns_mosquitto_nor_repeats_after_a_rename(world, server):
@@ -130,23 +136,37 @@ def check_new_channel_waits_until_the_depot_lists_it(world, server):
         backend.receive("cars/car1/fare/paid", body)
 
 
-def check_old_maps_make_room_on_the_card(world, server, kind=""):
-    with machine.small_disk(world, "512m"):
+def check_old_versions_make_room_on_the_card(world, server, kind=""):
+    with machine.small_disk(world, "400m"):
         fleet = Fleet(world, server, kind)
         car = fleet.vehicle("car1", folder="disk/")
-        for _ in range(3):
-            fleet.operate("pub", fleet.depot.uri, "maps", "--count", "200", "--size", str(MB))
-            agent = world.sub(car.uri, "maps", "--durable", "agent", "--from", "first", "--wait-for-channel",
-                              "--verify", "-n", "200", "--exec", "wc -c")
-            assert agent.ends(lib.OK)[0].split() == [b"%d" % MB] * 200
+        for version in range(4):
+            content = bytes([version]) * (100 * MB)
+            fleet.operate("send", fleet.depot.uri, "files/all", world.write("city.map", content))
+            world.twofold("receive", car.uri, "files/*", "disk/in", "-n", "1").ends(lib.OK)
+            assert Path(world.path("disk/in/all/city.map")).read_bytes() == content
             fleet.fail_over()
         fleet.command("car1", "park")
         assert car.read("cmd", 1) == ["park"]
-        assert machine.info(world, car, "maps")["first"] <= 201, "two maps must fit"
 
 
-def check_old_maps_make_room_beside_mqtt(world, server):
-    check_old_maps_make_room_on_the_card(world, server, "mqtt-")
+def check_old_versions_make_room_beside_mqtt(world, server):
+    check_old_versions_make_room_on_the_card(world, server, "mqtt-")
+
+
+def check_files_and_their_reports_travel_beside_mqtt(world, server):
+    fleet = Fleet(world, server)
+    car = fleet.vehicle("car1")
+    world.write("note", "text")
+    for target in "all", "car1":
+        fleet.operate("send", fleet.depot.uri, "files/" + target, "note")
+    world.twofold("receive", car.uri, "files/*", "down", "--report", "ops/received", "-n", "2").ends(lib.OK)
+    world.twofold("send", car.uri, "ops/files", "note").ends(lib.OK)
+    fleet.operate("receive", fleet.depot.uri, "ops/*/files", "up", "-n", "1")
+    for folder in "down/all", "down/car1", "up/car1":
+        assert Path(world.path(folder), "note").read_text("utf-8") == "text"
+    reports = fleet.operate("sub", fleet.depot.uri, "ops/*/received", "--from", "first", "-n", "2").decode()
+    assert sorted(re.findall(r"ok \w+ (.*)", reports)) == ["all/note", "car1/note"]
 
 
 def check_noisy_vehicle_does_not_stop_the_others(world, server):
@@ -197,7 +217,7 @@ def define(name, check):
     tests = {name: lambda world: check(world, None),
              name + "_on_postgres": postgres.with_servers(lambda world, start: check(world, start()))}
     for variant, test in tests.items():
-        is_long = "maps" in variant or ("noisy" in variant and "postgres" in variant)  # hundreds of megabytes
+        is_long = "old_versions" in variant or ("noisy" in variant and "postgres" in variant)  # hundreds of megabytes
         globals()["test_" + variant] = lib.long(test) if is_long else test
 
 

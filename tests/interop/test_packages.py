@@ -1,6 +1,8 @@
 """Builds the Debian packages and follows install.md in a clean Debian 12 root, under its systemd. Needs root."""
 # needs all cores
+import contextlib
 import glob
+import json
 import os
 import re
 import shutil
@@ -77,22 +79,41 @@ def check_instance(run):
     run("systemctl stop twofold@second")
 
 
+@contextlib.contextmanager
+def owners(run):
+    """The relay takes owners meanwhile, as on a vehicle."""
+    run("sed -i.before 's/^accept = pinned/accept = owner/' /etc/twofold/relay.conf; systemctl restart twofold")
+    yield
+    run("mv /etc/twofold/relay.conf.before /etc/twofold/relay.conf; systemctl restart twofold")
+
+
 def check_agent(run):
-    """The relay takes owners for this check. Stopping the unit ends its command, which does not run again."""
+    """Stopping the unit ends its command, which does not run again."""
     assert state(run, "UnitFileState", "twofold-agent") == "disabled"
-    run(r"""sed -i.before 's/^accept = pinned/accept = owner/' /etc/twofold/relay.conf
-        systemctl restart twofold
-        printf '#!/bin/sh\necho >> /root/started\nexec sleep $(cat)\n' > obey
+    run(r"""printf '#!/bin/sh\necho >> /root/started\nexec sleep $(cat)\n' > obey
         printf '1000\n0\n' | twofold pub local cmd""")
     run(manual.block("enable --now twofold-agent"))
     run("until test -e /root/started; do sleep 0.1; done; systemctl restart twofold-agent")
     records = until(lambda: run("twofold cat local ops/results"), lambda records: "done" in records)
     assert re.findall(r'"state":"(\w+)"', records) == ["ready", "running", "interrupted", "ready", "running", "done"]
-    run("""systemctl disable --now twofold-agent
-        mv /etc/twofold/relay.conf.before /etc/twofold/relay.conf
-        rm /etc/twofold/obey
-        systemctl restart twofold""")
+    run("systemctl disable --now twofold-agent; rm /etc/twofold/obey")
     assert state(run, "ActiveState", "twofold-agent") == "inactive"
+
+
+def check_receiver(run):
+    """Other users can read its files. After a restart it has the same key, and so the same cursor."""
+    assert state(run, "UnitFileState", "twofold-receive") == "disabled"
+    run(manual.block("enable --now twofold-receive"))
+    for count in 1, 2:
+        run(f"""seq {count}00000 > /tmp/fw.img
+            chmod 644 /tmp/fw.img
+            twofold send local files/all /tmp/fw.img
+            twofold sub local ops/received --from first --wait-for-channel -n {count}
+            runuser -u nobody cmp /tmp/fw.img /var/lib/twofold-receive/files/all/fw.img
+            systemctl restart twofold-receive""")
+    assert json.loads(run("twofold channel info local files/all/fw.img --json"))["cursor_count"] == 1
+    run("systemctl disable --now twofold-receive")
+    assert state(run, "ActiveState", "twofold-receive") == "inactive"
 
 
 def check_upgrade_and_removal(run):
@@ -143,7 +164,9 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
         check_sandbox(run)
         check_quick_commits(run)
         check_instance(run)
-        check_agent(run)
+        with owners(run):
+            check_agent(run)
+            check_receiver(run)
         check_upgrade_and_removal(run)
 
 

@@ -92,11 +92,6 @@ def test_archives_have_checksums_and_licenses(world: lib.World) -> None:
     assert finish(start(world, "env", "-C", DIST, "sha256sum", "-c", "SHA256SUMS")).count(": OK") == 3 * len(EMULATORS)
 
 
-def test_archive_and_wheel_have_the_program_for_large_files(world: lib.World) -> None:
-    assert (unpack(world, "amd64") / "large_file.py").exists()
-    assert any(name.endswith("/large_file.py") for name in zipfile.ZipFile(released("*_x86_64.whl")).namelist())
-
-
 def test_tarball_for_node_needs_no_installed_library(world: lib.World) -> None:
     require("npm")
     build()
@@ -190,7 +185,7 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
 
     enroll("car7")
     follow(["Read data and send commands", "Send settings and files", "Log in to a vehicle", "Call a vehicle",
-            "Watch the fleet"], depot, vehicles["car7"], skip=("rsync --partial", "large_file.py"),
+            "Watch the fleet"], depot, vehicles["car7"], skip=("rsync --partial",),
            values={'[channel "door"]': '[channel "door"]\nwrite = any'})
     enroll("car8")
     readers = [depot.start(f"exec twofold sub depot cars/{name}/count --from first --wait-for-channel")
