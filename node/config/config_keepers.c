@@ -6,7 +6,8 @@
 #include "node/config/config_group.h"
 #include "node/config/config_internal.h"
 
-#define KEPT_PREFIX "kept/" TF_MARK_SELF "/"
+#define KEPT_STEM "kept/"
+#define KEPT_PREFIX KEPT_STEM TF_MARK_SELF "/"
 #define SOME_MEMBER "member"
 
 bool tf_config_is_keeper(const tf_config *config, const char *name)
@@ -19,6 +20,11 @@ bool tf_config_keeps(const tf_config *config)
     char self[TF_PEER_NAME_MAX + 1];
     return config->keepers.count > 0 && tf_config_own_name(config, tf_config_group_relay(config), self) &&
            tf_config_is_keeper(config, self);
+}
+
+bool tf_config_is_kept_for_another(const tf_config *config, const char *channel)
+{
+    return strncmp(channel, KEPT_STEM, strlen(KEPT_STEM)) == 0 && tf_config_keeps(config);
 }
 
 const char *tf_config_member_of(const char *group)

@@ -2,11 +2,14 @@
 # sanitizers only in: all
 import json
 import os
+import re
 
 import fleet_life
+import group_site
 import lib
 import machine
 import metered_site
+import releases
 
 PART = 1_000_000
 FILES = '[channel "files/*"]\nread = group:cars, group:ops\nwrite = group:ops\nmanage = group:ops\nlatest = yes\n'
@@ -130,6 +133,33 @@ def check_superseded_pushes_are_no_loss(fleet):
     assert car.status()["bridges"][0]["push"]["lost"] == 9
 
 
+@lib.long
+def test_last_release_at_either_end_gets_the_newest_version(world):
+    fleet = fleet_life.Fleet(world)
+    add_sections(fleet, FILES)
+    old = fleet.vehicle("old", rules=RULES)
+    old.program = [releases.binary(world)]
+    car = fleet.vehicle("car1", rules=RULES, more=fleet_life.SMALL + COPIES)
+
+    def skip_a_version(vehicle, channel):
+        send_version(fleet, channel, "1")
+        vehicle.start()
+        fleet.wait_confirmed(channel)
+        vehicle.stop()
+        for version in "23":
+            send_version(fleet, channel, version)
+        expect(vehicle.start(), channel, "1", "3")
+
+    skip_a_version(old, "files/fw")
+    fleet.wait_row("old", waiting=0, missed=0)
+    old.stop()
+    world.write(fleet.first.data + ".conf", fleet_life.SMALL + fleet_life.RIGHTS + FILES.replace("latest = yes\n", ""))
+    fleet.first.program = old.program
+    fleet.first.stop().start()
+    skip_a_version(car, "files/map")
+    assert car.status()["bridges"][0]["pull"]["lost"] == 0
+
+
 def wait_for_room(fleet, car):
     """Returns the number of parts that the vehicle has stored."""
     reason = "waits for a reader, because unread messages of low priority take half of the room"
@@ -214,6 +244,33 @@ def test_row_names_the_files_that_wait_for_an_unmetered_uplink(world):
         site.wait_row(waiting=0, held=0, backlog=0, stall_reason="")
 
 
+@lib.long
+@group_site.on_site()
+def test_keeper_and_member_with_little_room_wait_and_lose_no_part(site):
+    def start(name, config, size):
+        member = group_site.Member(site, name)
+        config = config if "keepers =" in config else config.replace("[mesh]\n", "[mesh]\nkeepers = keeper\n")
+        member.config = re.sub(r"(?m)^read = {peer}$", r"\g<0>, keepers", config) + f"[store]\nmax_size = {size}\n"
+        return member.start()
+
+    def wait_for_reader(member, channel):
+        lib.until(lambda: member.command("status"), lambda text: f"{channel} waits for a reader" in text)
+        assert member.admin.status()["ready"]
+
+    ann, bob = start("ann", site.member_file, "1GiB"), start("bob", site.member_file, "16MiB")
+    keeper = start("keeper", site.keeper_file(), "32MiB")
+    for member in ann, bob, keeper:
+        lib.until(member.sees, lambda seen: len(seen) == 2)
+    content = os.urandom(40 * PART)
+    ann.client("send", "to/bob/files", site.world.write("big", content)).ends(lib.OK)
+    wait_for_reader(bob, "private/ann/files")
+    wait_for_reader(keeper, "kept/bob/private/ann/files")
+    bob.client("receive", "private/*/files", site.world.path("in"), "-n", "1").ends(lib.OK)
+    with open(site.world.path("in/ann/big"), "rb") as file:
+        assert file.read() == content
+
+
+test_last_release_at_either_end_gets_the_newest_version.hang = releases.BUILD_SECONDS + lib.HANG
 fleet_life.on_both_stores(globals())
 
 if __name__ == "__main__":

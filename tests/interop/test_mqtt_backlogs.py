@@ -75,6 +75,16 @@ def test_sessions_and_messages_expire_also_across_a_restart(world):
     relay.stop()
 
 
+def test_superseded_messages_are_no_gap(world):
+    relay = clients.Relay(world, clients.ANONYMOUS + '[channel "mqtt"]\nlatest = yes\n')
+    persistent(relay, present=False).subscribe("#", qos=1).disconnect()
+    relay.raw("pub").publish("t", "1").publish("t", "2").publish("t", "3")
+    channel(relay, "trim", "mqtt", "--before", "3")
+    persistent(relay).receive("t", "3")
+    relay.stop()
+    assert not relay.relay.events("mqtt_gap") + relay.relay.events("mqtt_queue_full")
+
+
 def test_trimmed_deleted_and_rerouted_channels(world):
     relay = clients.Relay(world)
     car = persistent(relay, present=False).subscribe("#", qos=2)
