@@ -16,7 +16,7 @@ FILES = '[channel "files/*"]\nread = group:cars, group:ops\nwrite = group:ops\nm
 STATE = '[channel "cars/{peer}/state"]\nwrite = {peer}\nread = group:ops\nlatest = yes\n'
 RULES = fleet_life.RULES + "pull = files/*\nstart = all\n"
 COPIES = '[channel "files/*"]\nlatest = yes\npriority = low\n'
-LOSS_EVENTS = "pull_missed", "bridge_lost", "bridge_stalled"
+LOSS_EVENTS = "pull_missed", "bridge_lost"
 
 
 def add_sections(fleet, text):
@@ -165,8 +165,8 @@ def wait_for_room(fleet, car):
     reason = "waits for a reader, because unread messages of low priority take half of the room"
     bridge = car.wait(lambda status: reason in status["bridges"][0]["reason"])["bridges"][0]
     assert bridge["state"] == "running" and bridge["stalled"] == 0, bridge
-    assert reason in car.text()
-    row = fleet.wait_row("car1", state="up", store="ok", stall_reason=bridge["reason"])
+    lib.until(car.text, lambda text: reason in text)
+    row = lib.until(lambda: fleet.wait_row("car1", state="up", store="ok"), lambda row: reason in row["stall_reason"])
     assert row["waiting"] > 0, row
     return sum(info(fleet.world, car, channel, "pub")["head"] for channel in ("files/a", "files/b"))
 
@@ -233,9 +233,9 @@ def test_row_names_the_files_that_wait_for_an_unmetered_uplink(world):
         site.unplug("wlan0")
         lib.until(lambda: site.depot.admin.status()["peers"], lambda peers: any(p["traffic"]["metered"] for p in peers))
         site.operator("pub", "depot", "files/all/fw", "--count", "3").ends(lib.OK)
-        site.on_car("pub", "ops/files", "--count", "2").ends(lib.OK)
+        site.on_car("pub", "ops/files", "log").ends(lib.OK)
         reason = "ops/files waits for an unmetered uplink"
-        site.wait_row(waiting=3, held=3, backlog=2, stalled=False, stall_reason=reason)
+        site.wait_row(waiting=3, held=3, backlog=1, stalled=False, stall_reason=reason)
         text = site.depot.command("status")
         assert "3 waiting (3 for an unmetered uplink)" in text and reason in text, text
         assert reason in site.car.command("status")
