@@ -17,7 +17,6 @@
 #include "node/sys/edge_mem.h"
 
 #define BATCH_BYTES ((size_t)4 * TF_PART_BYTES)
-#define PARTS_PER_TRIM 8u
 #define CURSOR_HASH_DIGITS 16
 #define LAST_CONFIRM_WAIT (2 * TF_SECOND) /* for the relay's answers, once the command must stop */
 #define SUBSCRIPTION 1u                   /* its cookie */
@@ -169,11 +168,12 @@ static void show_part(receiver *r, const tf_file_part *part)
     memcpy(r->shown_name, part->name, sizeof(part->name));
 }
 
-/* A trim at a channel's source does not reach its copy, so the receiver beside the copy deletes what it has. */
+/* A trim at a channel's source does not reach its copy, so the receiver beside the copy deletes what it has.
+ * It does so after each part, since a few parts of each of many files could fill the store before any file ends. */
 static bool should_trim(const receiver *r, const tf_node_event *message, const tf_file_part *part)
 {
     const bool is_local_copy = r->cli.uri.local_port != 0 && tf_bridge_id_read(message->client_id).seq != 0;
-    return part->is_latest && is_local_copy && (tf_file_part_is_last(part) || message->seq % PARTS_PER_TRIM == 0);
+    return part->is_latest && is_local_copy;
 }
 
 /* A channel of latest versions has one draft, which each version must leave before the next one begins. */

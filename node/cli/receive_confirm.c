@@ -128,14 +128,22 @@ static int answered(tf_confirmer *c, pending *p, const tf_node_event *answer)
     return start_trims(c);
 }
 
+/* One trim serves all messages that the position has passed. */
 static int confirmed(tf_confirmer *c, const tf_node_event *event)
 {
-    TF_LIST_FOR_EACH (at, &c->pending) {
+    pending *newest = NULL;
+    for (tf_list_node *at = c->pending.head.next; at != &c->pending.head;) {
         pending *p = TF_CONTAINER(at, pending, in_list);
-        if (p->stage == CONFIRMING && p->message.seq <= event->seq &&
-            tf_slice_eq(event->name, tf_slice_str(p->message.channel))) {
-            p->stage = CONFIRMED;
+        at = at->next;
+        if (p->stage != CONFIRMING || p->message.seq > event->seq ||
+            !tf_slice_eq(event->name, tf_slice_str(p->message.channel))) {
+            continue;
         }
+        if (newest != NULL) {
+            drop(c, newest);
+        }
+        newest = p;
+        p->stage = CONFIRMED;
     }
     return start_trims(c);
 }

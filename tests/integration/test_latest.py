@@ -200,6 +200,20 @@ def test_download_waits_at_half_of_the_room_and_passes_with_a_reader(world):
     assert_no_loss(fleet, car)
 
 
+def test_many_files_at_once_pass_a_small_store(world):
+    fleet = fleet_life.Fleet(world)
+    add_sections(fleet, FILES)
+    content = os.urandom(6 * PART)
+    names = [f"file{number}" for number in range(12)]
+    fleet.operate("send", fleet.first.uri, "files/all", *(world.write(name, content) for name in names))
+    car = fleet.vehicle("car1", rules=RULES, more="[store]\nmax_size = 16MiB\n" + COPIES).start()
+    local = "local:" + car.address.partition(":")[2]
+    world.twofold("receive", "-i", world.key("sub"), local, "files/*", world.path("in"), "-n", "12").ends(lib.OK)
+    for name in names:
+        with open(world.path("in/all/" + name), "rb") as file:
+            assert file.read() == content, name
+
+
 def test_delivered_uploads_count_as_room(world):
     fleet = fleet_life.Fleet(world)
     add_sections(fleet, FILES)
