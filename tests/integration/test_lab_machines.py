@@ -299,7 +299,8 @@ def test_machine_fails_with_a_file_that_fails_on_a_real_node(world):
                 lab["car"].connect()
     world.write("car.conf", mistyped.replace("write = none", ""))  # without owners, a rule would exclude the program
     lenient = "[nodes]\nrelay depot\nclient car config car.conf exec twofold pub local up/x y\n"
-    start(world, lenient, mode="forwarders").succeeds()
+    _, err = start(world, lenient, mode="forwarders").ends(lib.OK)
+    assert len(err.splitlines()) == 1 and "car has one unmetered link" in err, err  # uploads have metered = no
 
 
 def test_long_tmpdir_is_named_in_the_error(world):
