@@ -6,7 +6,7 @@
 #include "node/runtime/local_hub.h"
 
 /* Part of the stored keys. */
-typedef enum note_kind { FIRST_CONTACT, FIRST_POSITION, REFETCH, EXPIRED, OWN_POSITION } note_kind;
+typedef enum note_kind { FIRST_CONTACT, FIRST_POSITION, REFETCH, SKIPPED, OWN_POSITION } note_kind;
 
 int64_t tf_first_contact_find(const tf_lanes *lanes, const tf_bridge_rule *rule)
 {
@@ -45,7 +45,7 @@ void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char 
     *start = (tf_pull_start){.key = tf_peer_note_key(lanes, FIRST_POSITION, source, target),
                              .refetch_key = tf_peer_note_key(lanes, REFETCH, source, target),
                              .position_key = tf_peer_note_key(lanes, OWN_POSITION, source, target),
-                             .expired_key = tf_peer_note_key(lanes, EXPIRED, source, target),
+                             .skipped_key = tf_peer_note_key(lanes, SKIPPED, source, target),
                              .is_target_empty = is_empty,
                              .is_wanted = is_empty || lanes->config->start == TF_BRIDGE_START_NEW};
     /* Local messages may come and be trimmed before the first contact. The target would then look like a fetched one. */
@@ -122,12 +122,12 @@ void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const
     *start = (tf_pull_start){.key = start->key,
                              .refetch_key = start->refetch_key,
                              .position_key = start->position_key,
-                             .expired_key = start->expired_key,
+                             .skipped_key = start->skipped_key,
                              .epoch = subscribed->epoch};
-    tf_noted_position expired;
-    if (find_position(hub, start->expired_key, &expired) && expired.epoch != subscribed->epoch) {
-        start->passed_epoch = expired.epoch;
-        start->passed_end = expired.seq;
+    tf_noted_position skipped;
+    if (find_position(hub, start->skipped_key, &skipped) && skipped.epoch != subscribed->epoch) {
+        start->passed_epoch = skipped.epoch;
+        start->passed_end = skipped.seq;
     }
     if (has_begun && !tf_hub_note_find(hub, start->refetch_key, &note)) {
         start->seq = began.seq;
@@ -147,10 +147,10 @@ void tf_pull_start_confirmed(tf_pull_start *start, const tf_lanes *lanes, uint64
     if (lanes->config->start == TF_BRIDGE_START_ALL) {
         set_position(lanes, start->position_key, position);
     }
-    /* A message that a wrong clock made expire is alive again in a backup, and must not follow newer ones. */
-    if (start->expired_end != 0 && done >= start->expired_end) {
-        set_position(lanes, start->expired_key, position);
-        start->expired_end = 0;
+    /* A backup has a superseded message, or one that a wrong clock made expire. It must not follow newer ones. */
+    if (start->skipped_end != 0 && done >= start->skipped_end) {
+        set_position(lanes, start->skipped_key, position);
+        start->skipped_end = 0;
     }
 }
 
@@ -163,9 +163,11 @@ static bool is_of_epoch(const tf_node_event *message, uint64_t epoch)
 /* A restored source uses its seqs again. In a later epoch, the id shows such a message even if the clock is wrong. */
 bool tf_pull_start_excludes(const tf_pull_start *start, const tf_node_event *message)
 {
-    if (message->expires_ms != 0 && message->seq < start->passed_end && is_of_epoch(message, start->passed_epoch)) {
-        return true;
-    }
     return message->seq < start->seq && message->timestamp_ms <= start->time_ms &&
            !is_of_epoch(message, start->later_epoch);
+}
+
+bool tf_pull_start_has_passed(const tf_pull_start *start, const tf_node_event *message)
+{
+    return message->seq < start->passed_end && is_of_epoch(message, start->passed_epoch);
 }

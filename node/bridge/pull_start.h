@@ -1,7 +1,7 @@
 /* Where the pulls of this store began. The peer keeps their positions, but a restore can take those away or back. The
  * target recognizes the messages that it has; these records cover the earlier ones, which it never had. They are written
- * once, as notes (pattern_cursor.h). A further note follows the messages that it has skipped as expired, and with
- * start = all, one follows this store's own position. All times are by the peer's clock. */
+ * once, as notes (pattern_cursor.h). A further note follows the messages that it has skipped as expired or
+ * superseded, and with start = all, one follows this store's own position. All times are by the peer's clock. */
 #ifndef TF_NODE_BRIDGE_PULL_START_H
 #define TF_NODE_BRIDGE_PULL_START_H
 
@@ -22,8 +22,8 @@ typedef struct tf_pull_start {
     int64_t time_ms;      /* of the source's last message then */
     uint64_t epoch;       /* of the current subscription */
     uint64_t position_key;
-    uint64_t expired_key;
-    uint64_t expired_end;  /* of a gap that is not confirmed yet; the lane sets it */
+    uint64_t skipped_key;
+    uint64_t skipped_end;  /* of a gap that is not confirmed yet; the lane sets it */
     uint64_t passed_epoch; /* in this earlier epoch, the pull has passed the seqs below the next field */
     uint64_t passed_end;
     tf_pull_search search;
@@ -37,7 +37,9 @@ bool tf_pull_start_find_skipped(tf_pull_start *start, const tf_lanes *lanes, con
 void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed);
 /* Every message before `done` is stored or skipped. */
 void tf_pull_start_confirmed(tf_pull_start *start, const tf_lanes *lanes, uint64_t done);
-/* True if a restore has brought back a message from before the pull began, or one that it has skipped. */
+/* True if a restore has brought back a message from before the pull began. */
 bool tf_pull_start_excludes(const tf_pull_start *start, const tf_node_event *message);
+/* The same for one from before the last message that the pull has skipped as expired or superseded. */
+bool tf_pull_start_has_passed(const tf_pull_start *start, const tf_node_event *message);
 
 #endif

@@ -6,13 +6,15 @@
 
 #include "node/cli/agent_predecessor.h"
 #include "node/cli/agent_requests.h"
+#include "node/cli/file_part.h"
 #include "node/runtime/remote.h"
 #include "node/store/store.h"
 #include "node/sys/text.h"
 #include "proto/amounts.h"
 #include "proto/twofold_async.h"
 
-#define EXPIRED_AT_ONCE 64u /* records that share one wait for the disk */
+#define EXIT_NOT_RUNNABLE 126u /* as a shell gives it */
+#define EXPIRED_AT_ONCE 64u    /* records that share one wait for the disk */
 
 /* -- other agents -------------------------------------------------------------------------------------------------- */
 
@@ -190,10 +192,19 @@ static int execute(tf_agent *a, const tf_node_event *message, tf_command_record 
     return tf_agent_publish(a, record, TF_COMMAND_FAILED);
 }
 
+/* `send depot all` differs from `send depot files/all` by a slip, and must not run the file on every vehicle. */
+static int reject_file(tf_agent *a, tf_command_record record)
+{
+    tf_complain("sub", "skipped seq %" PRIu64 ", which is a part of a file from `twofold send`", record.seq);
+    record.exit = EXIT_NOT_RUNNABLE;
+    return tf_agent_publish(a, record, TF_COMMAND_FAILED);
+}
+
 /* The event does not outlast the claim, so this copies what the script gets. */
 static int obey(tf_agent *a, const tf_node_event *event)
 {
     const tf_command_record record = tf_command_record_of(TF_COMMAND_RUNNING, event->seq, event->client_id);
+    const bool is_file = tf_file_part_read(event->meta, event->body.len, &(tf_file_part){}) == NULL;
     char *id = tf_text_copy(event->id);
     char *client_id = tf_text_copy(event->client_id);
     char *body = tf_text_copy(event->body);
@@ -209,7 +220,7 @@ static int obey(tf_agent *a, const tf_node_event *event)
     const bool has_copy = id != NULL && client_id != NULL && body != NULL;
     int code = has_copy ? claim(a, &record) : tf_cli_error(a->cli, TF_ERR_NOMEM);
     if (has_copy && code == TF_EXIT_OK) {
-        code = execute(a, &message, record);
+        code = is_file ? reject_file(a, record) : execute(a, &message, record);
     }
     free(id);
     free(client_id);

@@ -239,8 +239,13 @@ tf_err tf_outcomes_add_command(tf_outcomes *o, const char *channel, const tf_act
     }
     const tf_slice parts[] = {message->id, tf_slice_of(message->sender.bytes, TF_NODE_ID_LEN), message->client_id,
                               message->meta, message->body};
+    tf_file_part part;
+    tf_activity shown = *message;
+    if (tf_file_part_read(message->meta, message->body.len, &part) == NULL) {
+        shown.body = tf_slice_str(part.name);
+    }
     return add_command(
-        o, channel, message,
+        o, channel, &shown,
         (command){.hash = tf_bridge_id_hash(parts, sizeof(parts) / sizeof(parts[0])), .is_shown = is_shown});
 }
 

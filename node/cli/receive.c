@@ -15,6 +15,7 @@
 #include "node/runtime/peer.h"
 #include "node/runtime/remote.h"
 #include "node/sys/edge_mem.h"
+#include "proto/amounts.h"
 
 #define BATCH_BYTES ((size_t)4 * TF_PART_BYTES)
 #define CURSOR_HASH_DIGITS 16
@@ -70,12 +71,23 @@ static int check_folder(const receiver *r, int error)
     return error != 0 ? TF_EXIT_NEGATIVE : -1;
 }
 
-/* -- batches ------------------------------------------------------------------------------------------------------- */
-
 static void path_below_folder(const tf_arrival *a, char out[TF_FILE_PATH_MAX + 1])
 {
     (void)snprintf(out, TF_FILE_PATH_MAX + 1, "%s%s%s", a->subfolder, a->subfolder[0] != '\0' ? "/" : "", a->part.name);
 }
+
+static int check_file(const receiver *r, const tf_arrival *a, int error)
+{
+    char below[TF_FILE_PATH_MAX + 1];
+    if (error == 0) {
+        return -1;
+    }
+    path_below_folder(a, below);
+    tf_complain("receive", "cannot write %s to %s: %s", below, r->path, strerror(error));
+    return TF_EXIT_NEGATIVE;
+}
+
+/* -- batches ------------------------------------------------------------------------------------------------------- */
 
 static void print_file(receiver *r, const taken *t)
 {
@@ -122,15 +134,17 @@ static int store_batch(receiver *r)
     if (r->stored_count == r->batch_count) {
         return -1;
     }
-    int error = tf_destination_sync(&r->folder);
-    for (size_t i = r->stored_count; error == 0 && i < r->batch_count; i++) {
+    int code = check_folder(r, tf_destination_sync(&r->folder));
+    for (size_t i = r->stored_count; code < 0 && i < r->batch_count; i++) {
         tf_arrival *arrival = &r->batch[i].arrival;
-        error = tf_file_part_is_last(&arrival->part) ? tf_destination_place(&r->folder, arrival) : 0;
+        if (tf_file_part_is_last(&arrival->part)) {
+            code = check_file(r, arrival, tf_destination_place(&r->folder, arrival));
+        }
     }
-    error = error != 0 ? error : tf_destination_sync(&r->folder);
+    code = code >= 0 ? code : check_folder(r, tf_destination_sync(&r->folder));
     tf_destination_end(&r->folder);
-    r->stored_count = r->batch_count = error == 0 ? r->batch_count : 0;
-    return check_folder(r, error);
+    r->stored_count = r->batch_count = code < 0 ? r->batch_count : 0;
+    return code;
 }
 
 /* A file whose path was not printed is not confirmed, so the next run prints it. */
@@ -170,10 +184,13 @@ static void show_part(receiver *r, const tf_file_part *part)
 
 /* A trim at a channel's source does not reach its copy, so the receiver beside the copy deletes what it has.
  * It does so after each part, since a few parts of each of many files could fill the store before any file ends. */
-static bool should_trim(const receiver *r, const tf_node_event *message, const tf_file_part *part)
+static void plan_trim(const receiver *r, const tf_node_event *message, taken *t)
 {
     const bool is_local_copy = r->cli.uri.local_port != 0 && tf_bridge_id_read(message->client_id).seq != 0;
-    return part->is_latest && is_local_copy;
+    t->message.trims = t->arrival.part.is_latest && is_local_copy;
+    if (t->arrival.is_whole) {
+        t->message.superseded_end = tf_excess(message->seq, t->arrival.part.offset / TF_PART_BYTES);
+    }
 }
 
 /* A channel of latest versions has one draft, which each version must leave before the next one begins. */
@@ -205,14 +222,17 @@ static int take_part(receiver *r, const tf_node_event *message)
         tf_file_subfolder(t->origin, t->arrival.subfolder);
     }
     t->arrival.draft = part->is_latest ? TF_DIGEST(channel) : TF_DIGEST(channel, part->transfer);
-    t->message.trims = should_trim(r, message, part);
     t->id = tf_hash_of_bytes(message->id);
     int code = is_draft_taken(r, &t->arrival) ? store_batch(r) : -1;
     if (code < 0 && r->batch_count == r->stored_count) {
         tf_destination_begin(&r->folder);
     }
-    code = code >= 0 ? code : check_folder(r, tf_destination_write(&r->folder, &t->arrival, message->body));
+    code = code >= 0 ? code : check_file(r, &t->arrival, tf_destination_write(&r->folder, &t->arrival, message->body));
+    if (t->arrival.fault != NULL && part->offset == 0) { /* its last part may never come */
+        tf_complain("receive", "%s: skipping %s: %s", channel, part->name, t->arrival.fault);
+    }
     if (code < 0) {
+        plan_trim(r, message, t);
         r->batch_count++;
         r->batch_bytes += message->body.len;
         r->files += tf_file_part_is_last(part);

@@ -96,7 +96,7 @@ static int start_trims(tf_confirmer *c)
     return code_of(c, err);
 }
 
-/* The first seq that a subscriber may still need, or 0. */
+/* The first seq that a subscriber may still need. 0: nothing can be deleted. */
 static uint64_t needed_from(const pending *p, tf_slice answer)
 {
     tf_result_info info;
@@ -110,7 +110,8 @@ static uint64_t needed_from(const pending *p, tf_slice answer)
     for (; tf_items_next(&info.cursors, &bytes) && tf_cursor_state_read(bytes, &cursor) == TF_OK; listed++) {
         from = tf_min(from, cursor.next);
     }
-    return listed >= info.cursor_count && from > info.state.first ? from : 0;
+    from = tf_max(listed >= info.cursor_count ? from : 0, p->message.superseded_end);
+    return from > info.state.first ? from : 0;
 }
 
 static int answered(tf_confirmer *c, pending *p, const tf_node_event *answer)
@@ -140,6 +141,7 @@ static int confirmed(tf_confirmer *c, const tf_node_event *event)
             continue;
         }
         if (newest != NULL) {
+            p->message.superseded_end = tf_max(p->message.superseded_end, newest->message.superseded_end);
             drop(c, newest);
         }
         newest = p;

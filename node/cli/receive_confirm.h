@@ -21,7 +21,8 @@ typedef struct tf_confirmation {
     char channel[TF_CHANNEL_NAME_MAX + 1];
     uint64_t epoch;
     uint64_t seq;
-    bool trims; /* the parts up to this one, as far as no other subscriber needs them */
+    bool trims;              /* the parts up to this one, as far as no other subscriber needs them */
+    uint64_t superseded_end; /* nobody needs the parts before this seq, since a later version is whole */
 } tf_confirmation;
 
 /* The channel of the reports on files from `origin`. False: that is no valid name. */

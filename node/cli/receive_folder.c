@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #define DRAFTS ".twofold"
@@ -202,10 +203,22 @@ static int verify(const tf_destination *folder, int fd, tf_arrival *arrival)
     return error;
 }
 
+/* Waiting for room would then stop the other files for good. Some file systems state no size. */
+static bool can_never_fit(const tf_destination *folder, uint64_t size)
+{
+    struct statvfs disk;
+    return size > TF_PART_BYTES && fstatvfs(folder->drafts, &disk) == 0 && disk.f_blocks > 0 &&
+           size > (uint64_t)disk.f_blocks * disk.f_frsize;
+}
+
 int tf_destination_write(tf_destination *folder, tf_arrival *arrival, tf_slice body)
 {
     const tf_file_part *part = &arrival->part;
     struct stat draft;
+    if (can_never_fit(folder, part->size)) {
+        arrival->fault = "it is larger than the folder's file system";
+        return 0;
+    }
     const int fd = open_draft(folder, arrival);
     if (fd < 0 || fstat(fd, &draft) != 0) {
         return errno == ENOENT && part->offset > 0 ? 0 : errno;
@@ -311,7 +324,7 @@ int tf_destination_place(tf_destination *folder, tf_arrival *arrival)
         parent = add_unsynced(folder, name, open_folder(folder->root, name, ACCESSPERMS, O_NOFOLLOW));
     }
     int error = error_of(parent);
-    if (error == 0) {
+    if (error == 0 && arrival->fault == NULL) {
         error = arrival->is_whole ? rename_draft(folder, parent, arrival) : find_earlier_copy(parent, arrival);
     }
     if (error != 0) {

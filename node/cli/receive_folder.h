@@ -46,7 +46,8 @@ int tf_destination_prepare(tf_destination *folder);
 void tf_destination_begin(const tf_destination *folder);
 void tf_destination_end(const tf_destination *folder);
 
-/* A part whose predecessors are missing is not written. Sets `is_whole`. */
+/* A part is not written if its predecessors are missing, or if its file is larger than the file system. Sets
+ * `is_whole`, and in the latter case `fault`. */
 int tf_destination_write(tf_destination *folder, tf_arrival *arrival, tf_slice body);
 int tf_destination_sync(tf_destination *folder);
 /* For a last part. Sets `fault`. */

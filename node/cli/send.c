@@ -64,6 +64,7 @@ typedef struct sender {
     tf_file_meter meter;
     uint8_t *body;
     bool has_failed;
+    bool was_refused;
     int code; /* -1: goes on */
 } sender;
 
@@ -165,11 +166,17 @@ static void note_last_part(target *t, tf_slice answer)
     }
 }
 
-static void refused(sender *s, const job *j, const char *action, const tf_node_event *event)
+/* Each latest version has its own channel, so the other files may still pass. */
+static void refused(sender *s, job *j, const char *action, const tf_node_event *event)
 {
-    tf_complain("send", "%s: cannot %s: %.*s: %.*s", j->path, action, (int)event->code.len,
-                (const char *)event->code.data, (int)event->text.len, (const char *)event->text.data);
-    s->code = TF_EXIT_REFUSED;
+    char fault[TF_WHY_MAX];
+    (void)snprintf(fault, sizeof(fault), "%s: %.*s: %.*s", action, (int)event->code.len, (const char *)event->code.data,
+                   (int)event->text.len, (const char *)event->text.data);
+    fail(s, j, fault);
+    s->was_refused = true;
+    if (!s->is_latest) {
+        s->code = TF_EXIT_REFUSED;
+    }
 }
 
 /* A queue needs no right to read, since the relay drops repeats. */
@@ -182,7 +189,7 @@ static void answered(sender *s, const tf_node_event *event)
     if (event->code.len > 0) {
         if (s->is_latest) {
             refused(s, &s->jobs[event->cookie],
-                    event->asked == TF_ASKED_TRIM ? "delete its earlier versions" : "read its channel", event);
+                    event->asked == TF_ASKED_TRIM ? "cannot delete its earlier versions" : "refused", event);
         }
     } else if (event->asked == TF_ASKED_READ) {
         note_last_part(t, event->data);
@@ -206,18 +213,20 @@ static void supersede_if_done(sender *s, size_t index)
 }
 
 /* The cookie of a part has its job's index and its number. */
-static void acked(sender *s, const tf_node_event *ack)
+static void part_answered(sender *s, const tf_node_event *answer)
 {
-    const size_t index = (size_t)(ack->cookie >> 32);
-    const uint64_t number = ack->cookie & UINT32_MAX;
+    const size_t index = (size_t)(answer->cookie >> 32);
+    const uint64_t number = answer->cookie & UINT32_MAX;
     job *j = &s->jobs[index];
     const uint64_t len = tf_min(TF_PART_BYTES, j->size - number * TF_PART_BYTES);
     s->in_flight -= len;
     s->meter.done += len;
     s->meter.moved += len;
     j->unacked--;
-    j->stored += !ack->duplicate;
-    if (s->is_latest && ack->seq != s->targets[index].start + number) {
+    j->stored += !answer->duplicate;
+    if (answer->type == TF_EVENT_REFUSED) {
+        refused(s, j, "refused", answer);
+    } else if (s->is_latest && answer->seq != s->targets[index].start + number) {
         fail(s, j, "another sender is replacing it, or the relay was restored; send it again");
     }
     supersede_if_done(s, index);
@@ -259,15 +268,28 @@ static void finish_jobs(sender *s)
 
 /* -- the loop ------------------------------------------------------------------------------------------------------ */
 
+static void channel_refused(sender *s, const tf_node_event *event)
+{
+    for (size_t i = s->finished; i < s->job_count; i++) {
+        target *t = &s->targets[target_index(s, i)];
+        if (t->handle != NULL && t->handle == event->channel) {
+            t->stage = TARGET_KNOWN;
+            refused(s, &s->jobs[i], "refused", event);
+            return;
+        }
+    }
+}
+
 static void handle(sender *s, const tf_node_event *event)
 {
-    s->code = tf_cli_event(&s->cli, event);
-    if (event->type == TF_EVENT_ACK) {
-        acked(s, event);
-    } else if (event->type == TF_EVENT_REFUSED) {
-        refused(s, &s->jobs[event->cookie >> 32], "send it", event);
+    if (event->type == TF_EVENT_ACK || event->type == TF_EVENT_REFUSED) {
+        part_answered(s, event);
     } else if (event->type == TF_EVENT_ANSWER) {
         answered(s, event);
+    } else if (event->type == TF_EVENT_CHANNEL_REFUSED) {
+        channel_refused(s, event);
+    } else {
+        s->code = tf_cli_event(&s->cli, event);
     }
 }
 
@@ -349,7 +371,10 @@ static void publish_part(sender *s, job *j, const tf_file_part *part)
     do {
         err = message.meta.len > 0 ? tf_remote_send(channel, &message) : TF_ERR_NOMEM;
         check_request(s, err);
-    } while (err != TF_OK && turn(s, TF_NEVER));
+    } while (err != TF_OK && !j->has_failed && turn(s, TF_NEVER));
+    if (err != TF_OK) {
+        return;
+    }
     j->unacked++;
     s->meter.started = s->meter.started != 0 ? s->meter.started : tf_edge_now();
     s->in_flight += message.body.len;
@@ -381,7 +406,7 @@ static void send_open_file(sender *s, job *j, tf_send_file *file)
     target *t = &s->targets[target_index(s, s->current)];
     s->meter.total += (uint64_t)file->opened.st_size - j->size;
     j->size = (uint64_t)file->opened.st_size;
-    const int error = tf_hash_of_file(file->fd, j->size, &j->sha256, turn_while_hashing, s);
+    const int error = j->has_failed ? ECANCELED : tf_hash_of_file(file->fd, j->size, &j->sha256, turn_while_hashing, s);
     if (error != 0 && error != ECANCELED) {
         fail(s, j, strerror(error));
     }
@@ -420,6 +445,9 @@ static int send_all(sender *s)
     }
     if (s->code >= 0) {
         return s->code;
+    }
+    if (s->was_refused) {
+        return TF_EXIT_REFUSED;
     }
     return s->has_failed ? TF_EXIT_NEGATIVE : TF_EXIT_OK;
 }

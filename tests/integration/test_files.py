@@ -12,6 +12,7 @@ from pathlib import Path
 
 import depots
 import lib
+import machine
 import releases
 import test_terminal
 from lib import until
@@ -346,8 +347,97 @@ def test_vehicle_keeps_parts_until_each_receiver_has_them(world):
     assert stored() == 9
     receive("second")
     assert stored() == 9 and files_in(world, "second") == {"all/fw.img": data}
+    fleet.run("send", "files/all", world.write("fw.img", data[:PART + 1])).succeeds()
+    receive("in")
+    assert stored() == 2, "readers that are away hold only the latest version"
+    receive("second")
+    assert files_in(world, "second") == {"all/fw.img": data[:PART + 1]}
     assert "no write right" in car.run("receive", "files/*", "in", "--report", "typo").ends(lib.REFUSED)[1]
     assert "write right" in car.run("send", "files/all", world.write("other", "x")).ends(lib.REFUSED)[1]
+
+
+def test_restored_depot_brings_back_no_version_that_the_vehicle_has_skipped(world):
+    def send(name, data):
+        fleet.run("send", "files/all", world.write(name, data)).succeeds()
+
+    fleet = Fleet(world)
+    car = Car(fleet, "car1")
+    receiver = car.run("receive", "files/*", "in")
+    send("fw.img", "first")
+    receiver.out.wait_lines(1)
+    car.relay.kill()
+    send("fw.img", "second")
+    fleet.depot.admin.command("backup", "backup").ends(lib.OK)
+    send("fw.img", "third")
+    car.start()
+    until(lambda: files_in(world, "in/all") == {"fw.img": b"third"})
+    until(lambda: [cursor["next"] for cursor in json.loads(
+        fleet.run("channel info", "files/all/fw.img", "--json").succeeds())["cursors"]] == [4])
+    fleet.depot.relay.kill()
+    shutil.rmtree(world.path("depot/store"))
+    fleet.depot.admin.command("restore", "backup").ends(lib.OK)
+    fleet.depot.start()
+    until(lambda: [cursor["next"] for cursor in json.loads(
+        fleet.run("channel info", "files/all/fw.img", "--json").succeeds())["cursors"]] == [3])
+    info = json.loads(car.run("channel info", "files/all/fw.img", "--json").succeeds())
+    assert info["head"] == 2 and files_in(world, "in/all") == {"fw.img": b"third"}
+    send("fw.img", "fourth")
+    until(lambda: files_in(world, "in/all") == {"fw.img": b"fourth"})
+
+
+def test_vehicle_leaves_and_rejoins_a_subset_without_a_stall(world):
+    def send(channel, data):
+        fleet.run("send", channel, world.write("fw.img", data)).succeeds()
+
+    def set_groups(groups):
+        fleet.depot.admin.command("peer", "set", "car1", "--groups", groups).ends(lib.OK)
+
+    fleet = Fleet(world)
+    fleet.depot.start('[channel "files/beta/*"]\nread = group:beta, group:ops\nwrite = group:ops\n'
+                      'manage = group:ops\nlatest = yes\n')
+    car = Car(fleet, "car1")
+    receiver = car.run("receive", "files/*", "in")
+    set_groups("cars,beta")
+    send("files/beta", "first")
+    receiver.out.wait_lines(1)
+    set_groups("cars")
+    send("files/beta", "second")
+    send("files/all", "for all")
+    receiver.out.wait_lines(2)
+    assert files_in(world, "in") == {"beta/fw.img": b"first", "all/fw.img": b"for all"}
+    set_groups("cars,beta")
+    receiver.out.wait_lines(3)
+    assert files_in(world, "in")["beta/fw.img"] == b"second" and "bridge_stalled" not in car.relay.err.text()
+
+
+def test_file_that_exceeds_the_file_system_fails_and_stops_no_other(world):
+    site = Site(world)
+    site.send("queue", "large", content(3 * PART))
+    site.publish_part("queue", "claimed", bytes(PART), size=10 ** 12)
+    site.send("queue", "small", content(PART + 1))
+    with machine.small_disk(world, 2 * PART):
+        out, err = site.receive("queue", 2, folder="disk/in").ends(lib.NEGATIVE)
+        assert out == b"disk/in/small\n" and "skipping claimed" in err and "large: failed: it is larger than" in err
+        assert files_in(world, "disk/in") == {"small": content(PART + 1)}
+
+
+def test_refused_channel_fails_only_its_file(world):
+    relay = depots.Node(world, "relay", '[node]\naccept = any\n[channel "files/all/c"]\nwrite = none\n'
+                                        '[channel "files/all/*"]\nread = any\nwrite = any\n').relay
+    for name in "abcd":
+        world.write(name, content(PART + 1))
+    out, err = world.twofold("send", relay.uri, "files/all", *"abcd").ends(lib.REFUSED)
+    assert [line.split()[2] for line in out.decode().splitlines()] == ["a", "b", "d"]
+    assert err.startswith("twofold send: c: refused: ") and err.count("\n") == 1, err
+
+
+def test_file_that_is_sent_to_a_channel_of_commands_does_not_run(world):
+    fleet = Fleet(world)
+    car, _ = fleet.working_car("car1")
+    fleet.run("send", "cmd/car1", world.write("script", "true")).succeeds()
+    fleet.send("cmd/car1", ": next")
+    fleet.await_states("cmd/car1", "failed", "done")
+    assert car.ran() == [": next"] and fleet.rows("cmd/car1")[0]["body"] == "script"
 
 
 @depots.on_both_stores
