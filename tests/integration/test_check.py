@@ -80,7 +80,7 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
             ("mqtt-depot", "keep_unread = yes\n\n#", "#", '"fleet/data"', "max_bytes also deletes unread"),
             ("vehicle", "# Operators", limit + '[channel "up/gps"]\nmax_age = 30d\nkeep_unread = no\n#',
              '"up/gps"', "31 days"),
-            ("vehicle", "latest = yes\npriority = low", "max_age = 7d", '"files/*"', "max_bytes also deletes unread"),
+            ("vehicle", "keep_unread = yes\nlatest = yes\npriority = low", "", '"files/*"', "max_bytes also deletes"),
             ("vehicle", "pull = files/*", "pull = files/* maps/*", '"maps/*"', "max_bytes"),
             ("mqtt-vehicle", "7d\nmax_bytes = 16MiB", "7d", '"cmd"', "max_bytes")]
     for name, safe, risky, *words in rows:

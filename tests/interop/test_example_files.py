@@ -136,22 +136,37 @@ def check_new_channel_waits_until_the_depot_lists_it(world, server):
         backend.receive("cars/car1/fare/paid", body)
 
 
-def check_old_versions_make_room_on_the_card(world, server, kind=""):
+def send_versions_to_a_small_card(world, server, kind, receive):
     with machine.small_disk(world, "400m"):
         fleet = Fleet(world, server, kind)
         car = fleet.vehicle("car1", folder="disk/")
         for version in range(4):
             content = bytes([version]) * (100 * MB)
             fleet.operate("send", fleet.depot.uri, "files/all", world.write("city.map", content))
-            world.twofold("receive", car.uri, "files/*", "disk/in", "-n", "1").ends(lib.OK)
+            receive(car, "files/*", "disk/in", "-n", "1")
             assert Path(world.path("disk/in/all/city.map")).read_bytes() == content
             fleet.fail_over()
         fleet.command("car1", "park")
         assert car.read("cmd", 1) == ["park"]
 
 
+def check_old_versions_make_room_on_the_card(world, server, kind=""):
+    def receive(car, *arguments):
+        world.twofold("receive", "local:" + car.address.split(":")[1], *arguments).ends(lib.OK)
+
+    send_versions_to_a_small_card(world, server, kind, receive)
+
+
 def check_old_versions_make_room_beside_mqtt(world, server):
     check_old_versions_make_room_on_the_card(world, server, "mqtt-")
+
+
+def check_old_versions_give_way_although_the_receiver_trims_none(world, server):
+    """It trims only at `local`. It exits on a full card, and is restarted as by its unit."""
+    def receive(car, *arguments):
+        lib.until(lambda: world.twofold("receive", car.uri, *arguments).wait() == lib.OK)
+
+    send_versions_to_a_small_card(world, server, "", receive)
 
 
 def check_files_and_their_reports_travel_beside_mqtt(world, server):
