@@ -8,6 +8,7 @@ from pathlib import Path
 
 sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("integration", "interop")]
 
+import files  # noqa: E402
 import lib  # noqa: E402
 import outages  # noqa: E402
 from launch import main  # noqa: E402
@@ -265,6 +266,23 @@ def test_loose_cable_stops_only_its_own_listener(_world):
     car.set_cable(True)
     car.depot.wait_row(warnings=[])
     check_mqtt_on_the_cable()
+
+
+def test_reported_files_are_whole_after_a_power_cut_and_the_rest_arrives(world):
+    car = running()
+    transfers = files.Transfers(car, world)
+    recording = transfers.cut_power()
+    received, sent = transfers.received(), transfers.sent()
+    print(f"    before the cut, {len(received)} files were received and {len(sent)} were sent")
+    cuts = 0
+    for count in recording.cuts(REPLAYED_CUTS, Path(world.path("cut.img"))):
+        transfers.check_downloads(files.hashes_on_card(world, Path(world.path("cut.img"))), received[:count])
+        cuts += 1
+    assert cuts >= REPLAYED_CUTS
+    car.boot()
+    car.wait_for_relay()
+    transfers.check_downloads(transfers.hashes_on_vehicle(), received)
+    transfers.finish(sent)
 
 
 def test_service_starts_on_a_read_only_root(_world):
