@@ -46,7 +46,7 @@ static int refuse_binary(const tf_pub_input *input, off_t size)
     uint8_t sample[SAMPLE_MAX];
     /* A file without a size, such as one in /proc, may give its data only once. */
     const ssize_t len = size > 0 ? pread(input->fd, sample, sizeof(sample), 0) : 0;
-    if (len <= 0 || memchr(sample, '\0', (size_t)len) == nullptr) {
+    if (len <= 0 || memchr(sample, '\0', (size_t)len) == NULL) {
         return TF_EXIT_OK;
     }
     if (is_utf16(sample, len)) {
@@ -77,7 +77,7 @@ int tf_pub_input_open(tf_pub_input *input)
         too_long(input);
         return input->code;
     }
-    if (input->path != nullptr && input->always_ready && !input->is_whole && input->delimiter != '\0') {
+    if (input->path != NULL && input->always_ready && !input->is_whole && input->delimiter != '\0') {
         const int code = refuse_binary(input, st.st_size);
         if (code != TF_EXIT_OK) {
             return code;

@@ -423,6 +423,14 @@ static void send_open_file(sender *s, job *j, tf_send_file *file)
     publish_parts(s, j, file, &part, present);
 }
 
+/* The first turn does not wait, because a job without parts to send ends with no event. */
+static void await_jobs(sender *s, size_t unfinished_max)
+{
+    for (tf_time wait = 0; s->code < 0 && s->current - s->finished > unfinished_max; wait = TF_NEVER) {
+        (void)turn(s, wait);
+    }
+}
+
 static int send_all(sender *s)
 {
     advance_targets(s);
@@ -437,11 +445,7 @@ static int send_all(sender *s)
             fail(s, j, fault);
         }
         supersede_if_done(s, s->current++);
-        while (s->code < 0 && s->current - s->finished >= IN_FLIGHT_FILES && turn(s, TF_NEVER)) {
-        }
-    }
-    for (tf_time wait = 0; s->code < 0 && s->finished < s->job_count; wait = TF_NEVER) {
-        (void)turn(s, wait);
+        await_jobs(s, s->current < s->job_count ? IN_FLIGHT_FILES : 0);
     }
     if (s->code >= 0) {
         return s->code;
