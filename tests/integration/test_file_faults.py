@@ -360,7 +360,11 @@ def check_full_relay(world, direction, name):
             if way.destination is not node:
                 way.car.uplink.hold()  # or delivered parts would make room
             way.send(file)
-            until(node.admin.status, lambda status: status["store"].get("short_of_room") or not status["ready"])
+            if direction is Down and node is way.car:  # a pull waits before the disk is full
+                until(lambda: node.admin.status()["store"].get("short_of_room"))
+            else:
+                node.relay.err.wait_for("event=store_not_writable")
+            assert way.parts_at(node, file.name) < file.size // MB
             way.car.uplink.release()
             way.receive()
         way.sender.ends(lib.OK)
