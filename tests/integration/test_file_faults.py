@@ -526,7 +526,7 @@ def disk_bytes(*folders):
 @lib.long
 @lib.timed
 def test_download_takes_little_more_of_the_card_than_its_size(world):
-    """Parts pile up in the store while the receiver is kept from running."""
+    """Parts pile up in the store whenever the receiver is slower than the link."""
     way, file = Down(Fleet(world, car_store="")), make_file(world, "fw.img", 300 * MB)
     way.car.uplink.limit(KBITS)
     way.receive()
@@ -536,7 +536,7 @@ def test_download_takes_little_more_of_the_card_than_its_size(world):
     way.wait_for(file)
     extra = (max(sizes) - file.size) / MIB
     print(f"    the peak was {extra:.0f} MiB more than the file")
-    lib.check_unless_paused(extra <= 100, 2, extra)
+    lib.check_time(extra <= 100, extra)
 
 
 @lib.long
