@@ -434,7 +434,7 @@ int tf_cmd_receive(int argc, char **argv)
     }
     (void)signal(SIGXFSZ, SIG_IGN); /* a limit on file size must fail the write, and not end the process */
     tf_list_init(&r.confirmer.pending);
-    r.meter.is_shown = isatty(STDERR_FILENO) && !r.cli.verbose && !r.cli.json;
+    r.meter.is_shown = isatty(STDERR_FILENO) && !r.cli.verbose;
     r.cli.is_terminal = tf_out_is_terminal();
     int code = open_folder(&r) < 0 ? tf_cli_start(&r.cli, o.operands[0], NULL) : TF_EXIT_NEGATIVE;
     if (code == TF_EXIT_OK) {

@@ -527,7 +527,7 @@ static int prepare(sender *s, tf_options *o)
     for (size_t i = 0; i < count; i++) {
         add_job(s, o->operands[2 + i]);
     }
-    s->meter.is_shown = isatty(STDERR_FILENO) && !s->cli.verbose && !s->cli.json;
+    s->meter.is_shown = isatty(STDERR_FILENO) && !s->cli.verbose;
     return s->job_count > 0 ? check_distinct_names(s) : TF_EXIT_NEGATIVE;
 }
 
