@@ -99,6 +99,7 @@ class Depot(Fleet):
 
     def run_last_release(self, node):
         """In place of a node that has stopped."""
+        node.text = node.text.replace("latest = yes\n", "")  # a key that it does not know
         node.relay = lib.Relay([releases.binary(self.world), "relay", "--print-uri", "--data",
                                 self.world.path(node.data), "-c", node.save(), *node.options], self.world.env)
         self.world.programs.append(node.relay)
