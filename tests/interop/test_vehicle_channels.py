@@ -175,6 +175,7 @@ def test_warning_finds_one_channel_among_many_after_a_restart(world):
 def test_depot_of_the_last_release_shows_the_stranded_channel_as_a_reason(world):
     fleet, car = start(world)
     depot = fleet.depot.stop()
+    depot.text = depot.text.replace("latest = yes\n", "")  # a key that it does not know
     command = [releases.binary(world), "relay", "-c", depot.save(), "--data", world.path(depot.data)]
     releases.run(world, *command, "--print-uri").out.wait_lines(1)
     car.edit(CATCH_ALL, "")
