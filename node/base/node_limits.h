@@ -11,9 +11,12 @@
 #define TF_LIMIT_CURSORS (1u << 18)
 #define TF_LIMIT_CURSORS_MAX (1u << 22)
 
+#define TF_KEEPALIVE_METERED (60 * TF_SECOND) /* the default for a URI with metered= */
+
 /* The limits of a node, one row each: type, name, unit, minimum, maximum, default, and whether a running node accepts
  * a change. Every row is an option of tf_node_open and a field of tf_limits; tf_node_set changes it.
- * max_in_flight stays 0 unless it is set, because the hub derives the bursts of rate limits from an explicit one. */
+ * max_in_flight stays 0 unless it is set, because the hub derives the bursts of rate limits from an explicit one.
+ * So does keepalive, because its default depends on the peer: see tf_node_keepalive. */
 #define TF_LIMITS(X)                                                                                                   \
     X(uint32_t, max_in_flight, COUNT, 1, TF_MAX_IN_FLIGHT_MAX, 0, false)                                               \
     X(uint32_t, max_message, SIZE, TF_MESSAGE_MIN_LIMIT, TF_MESSAGE_MAX, TF_MESSAGE_MAX, false)                        \
@@ -26,7 +29,7 @@
     X(uint32_t, matches, COUNT, 1, TF_LIMIT_CHANNELS_MAX, TF_LIMIT_CHANNELS, false)                                    \
     X(uint64_t, store_bytes, SIZE, 1, UINT64_MAX, TF_STORE_MEMORY_BYTES, false)                                        \
     X(tf_time, session_timeout, DURATION, 1, TF_NEVER, TF_SESSION_TIMEOUT, false)                                      \
-    X(tf_time, keepalive, DURATION, (TF_KEEPALIVE_MS_MIN * TF_MS), (TF_KEEPALIVE_MS_MAX * TF_MS), TF_KEEPALIVE, true)  \
+    X(tf_time, keepalive, DURATION, (TF_KEEPALIVE_MS_MIN * TF_MS), (TF_KEEPALIVE_MS_MAX * TF_MS), 0, true)             \
     X(uint32_t, key_phase_packets, COUNT, TF_KEY_PHASE_PACKETS_MIN, TF_KEY_PHASE_PACKETS, TF_KEY_PHASE_PACKETS, true)  \
     X(tf_time, rehandshake, DURATION, 1, TF_NEVER, TF_REHANDSHAKE_AGE, true)                                           \
     X(uint32_t, instances, COUNT, 1, UINT32_MAX, TF_INSTANCES_PER_PEER, true)

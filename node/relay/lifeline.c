@@ -152,8 +152,10 @@ static void put_node(FILE *out, const tf_config *config, const tf_relay_flags *f
     }
     (void)fprintf(out, "[mesh]\ndirect = %s\ncircuits = %" PRIu32 "\n", config->direct ? "yes" : "no",
                   config->circuits);
-    (void)fprintf(out, "[limits]\nkeepalive = %" PRIu64 "ms\n", config->limits.keepalive / TF_MS);
-    (void)fprintf(out, "session_timeout = %" PRIu64 "ms\n", config->limits.session_timeout / TF_MS);
+    (void)fprintf(out, "[limits]\nsession_timeout = %" PRIu64 "ms\n", config->limits.session_timeout / TF_MS);
+    if (config->limits.keepalive != 0) {
+        (void)fprintf(out, "keepalive = %" PRIu64 "ms\n", config->limits.keepalive / TF_MS);
+    }
     (void)fprintf(out, "[log]\nformat = %s\n", config->log_format == TF_LOG_JSON ? "json" : "logfmt");
     (void)fputs("[listen]\naddress = none\n[store]\nkind = memory\n"
                 "# With one access rule, nobody may read or write any channel.\n[channel \"-\"]\nmanage = any\n",

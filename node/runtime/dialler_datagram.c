@@ -267,7 +267,7 @@ static void reopen(tf_udp_route *r)
 /* Each new socket probes both routes. Beside a working stream, that must not undo the savings of a long keepalive. */
 static bool is_too_soon(const tf_udp_route *r)
 {
-    const tf_time keepalive = tf_time_max(r->peer->uri.keepalive, r->peer->node->limits.keepalive);
+    const tf_time keepalive = tf_node_keepalive(r->peer->node, &r->peer->uri);
     const bool is_blocked = r->reopens > path_count(r) + PROMPT_REOPENS && tf_link_live_routes(r->leg->link) != 0;
     return is_blocked && keepalive > TF_KEEPALIVE && tf_edge_now() - r->reopened_at < REOPEN_KEEPALIVES * keepalive;
 }

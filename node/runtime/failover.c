@@ -227,7 +227,7 @@ static void on_opened(void *ctx, tf_stream *stream)
     if (relay->lacks_store) { /* two keepalives apart, the reports cost a small part of what the idle session does */
         relay->dial = NULL;
         end_dial(relay);
-        tf_store_watch_start(&relay->watch, stream, 2 * tf_time_max(peer->uri.keepalive, peer->node->limits.keepalive));
+        tf_store_watch_start(&relay->watch, stream, 2 * tf_node_keepalive(peer->node, &peer->uri));
         return;
     }
     if (held != 0) { /* relays that are all slow must not interrupt each other for ever */

@@ -323,6 +323,20 @@ tf_leg *tf_leg_next(const tf_node *node, const tf_leg *after)
     return leg;
 }
 
+/* The keepalive of metered= saves nothing on a free uplink. If a NAT forgot its datagram route, the peer's next message
+ * would have one copy, and the route would count as lossy. */
+static bool keeps_free_mappings(const tf_leg *leg)
+{
+    const tf_connection *c = leg->connection;
+    return c->peer != NULL && c->agreed.dialler && leg->via == NULL &&
+           tf_node_has_metered_keepalive(c->node, &c->peer->uri);
+}
+
+void tf_leg_keep_mapping(tf_leg *leg, bool keeps)
+{
+    tf_link_keep_mapping(leg->link, tf_edge_now(), keeps || (keeps_free_mappings(leg) && !leg->offer.metered));
+}
+
 tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed, const tf_peer *via, uint64_t circuit)
 {
     const tf_leg_config config = {.id = agreed->leg.id,
@@ -351,6 +365,9 @@ tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed, cons
     leg->via = via;
     leg->remote_connection_id = agreed->remote_connection_id;
     leg->circuit = circuit;
+    if (keeps_free_mappings(leg)) { /* the leg may have moved to another uplink */
+        tf_leg_keep_mapping(leg, false);
+    }
     tf_direct_leg_opened(leg);
     *out = leg;
     return TF_OK;

@@ -111,7 +111,7 @@ def test_backlog_on_working_wifi_stays_off_the_metered_uplink(site):
     count, size = 250, 4000
     for fault in ("delay 10", "rate 2000", "queue 150000"):
         site.paths[0].set(fault)
-    pub = site.publisher("uplinks=pa0,pa1&metered=pa1&keepalive=60s")
+    pub = site.publisher("uplinks=pa0,pa1&metered=pa1")
     pub.err.wait(lambda: len(set(re.findall(r"route=(\w+) verdict=up .*interface=(\w+)", pub.err.text()))) == 4,
                  "four routes")
     before = ip_bytes(site, "pa1")

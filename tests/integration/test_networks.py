@@ -102,7 +102,7 @@ def test_unrelated_network_changes_cost_nothing_on_a_metered_uplink(site):
     site.lab.nft("a", "add table ip count; add chain ip count o { type filter hook output priority 0; }\n"
                       "add chain ip count i { type filter hook input priority 0; }\n"
                       "add rule ip count o oifname wwan0 counter; add rule ip count i iifname wwan0 counter")
-    pub = site.publisher(BOTH + "&metered=wwan0&keepalive=60s")
+    pub = site.publisher(BOTH + "&metered=wwan0")
     wait_for_routes(pub, "wlan0", "wwan0")
     for end, change in (("a", "route add 172.31.{}.0/24 dev wlan0"), ("b", "route add 172.31.{}.0/24 dev pb0"),
                         ("a", "addr change 10.2.0.2/24 dev wwan0 valid_lft 90{0} preferred_lft 90{0}")):

@@ -21,7 +21,6 @@ from release_examples import Node
 # It names the node car7.
 TICKET = ("tfticketaglazlz7smwap4o3askswz64b47wwpqqpicggylsg4as4u4l4n6k643zx7pv65"
           "6maqhhcts5pudmc5ixsvc55zgg44xlndq47qetcmrxfyyc4mbogfcles5h")
-OPTIONS = "options = keepalive=60s&uplinks="
 
 
 # -- flags --
@@ -41,9 +40,9 @@ def test_flags_fill_in_the_file(world):
              ["public_address = [2001:db8::1]:7420", "address = [::]:7420"]),
             ("vehicle", "--ticket", f" \t{TICKET}\r\n", [ticket]),
             ("vehicle", "--ticket", "-", [ticket]),
-            ("vehicle", "--modem", "ww*", [OPTIONS + "auto&metered=ww*"]),
-            ("mqtt-vehicle", "--uplinks", "tun0", [OPTIONS + "tun0"]),
-            ("robot", "--modem", "usb?", "--uplinks", "wl*,usb?", [OPTIONS + "wl*,usb?&metered=usb?"]),
+            ("vehicle", "--modem", "ww*", ["options = uplinks=auto&metered=ww*"]),
+            ("mqtt-vehicle", "--uplinks", "tun0", ["options = keepalive=60s&uplinks=tun0"]),
+            ("robot", "--modem", "usb?", "--uplinks", "wl*,usb?", ["options = uplinks=wl*,usb?&metered=usb?"]),
             ("member", "--keeper", "r2, r3", "--ticket", TICKET, [ticket, "keepers = r2, r3"]),
             ("keeper", "--keeper", "shelf", ["name = shelf", "keepers = shelf"]),
             ("keeper", "--ticket", TICKET, ["name = car7", ticket, "keepers = car7"]),

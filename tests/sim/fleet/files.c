@@ -101,7 +101,7 @@ void files_write_vehicle(const vehicle *v)
         set(&out, "peer \"depot\"", "options = uplinks=wlan0%s%s%s", HAS(setup, ONE_UPLINK) ? "" : second,
             HAS(setup, BOND) ? "&bond=yes" : "", HAS(setup, COMPRESS) ? "&compress=yes" : "");
     } else { /* as printed with --uplinks and --modem */
-        set(&out, "peer \"depot\"", "options = keepalive=60s&uplinks=wlan0,wwan0&metered=wwan0");
+        set(&out, "peer \"depot\"", "options = uplinks=wlan0,wwan0&metered=wwan0");
     }
     add(&out, "bridge \"fleet\"", "push = parts/* cars/{self}/parts");
     set(&out, "mqtt", "anonymous = yes");

@@ -162,10 +162,10 @@ START_TEST(uplinks_u9_late_hello_does_not_end_the_session)
 }
 END_TEST
 
-/* Runs while the NAT of the second uplink forgets a UDP flow that is idle for `timeout`. Returns its IP bytes an hour. */
-static uint64_t run_behind_nat(tf_time span, tf_time timeout)
+/* Runs while the NAT of an uplink forgets a UDP flow that is idle for `timeout`. Returns its IP bytes an hour. */
+static uint64_t run_with_nat_on(unsigned index, tf_time span, tf_time timeout)
 {
-    const net *n = bearer_net(uplink(1));
+    const net *n = bearer_net(uplink(index));
     uint64_t before = net_ip_bytes(n);
     tf_time idle = 0;
     for (tf_time passed = 0; passed < span; passed += TF_SECOND) {
@@ -173,15 +173,20 @@ static uint64_t run_behind_nat(tf_time span, tf_time timeout)
         world_run(&w, TF_SECOND);
         idle = net_sent(n, 0) == sent ? idle + TF_SECOND : 0;
         if (idle == timeout) {
-            bearer_rebind(uplink(1));
+            bearer_rebind(uplink(index));
         }
     }
     return (net_ip_bytes(n) - before) * (60 * MINUTE) / span;
 }
 
+static uint64_t run_behind_nat(tf_time span, tf_time timeout)
+{
+    return run_with_nat_on(1, span, timeout);
+}
+
 static void begin_metered(void)
 {
-    begin(1, &(sim_node_config){.keepalive = MINUTE}, &(bearer_uplinks){.count = 2, .metered = 2});
+    begin(1, &(sim_node_config){0}, &(bearer_uplinks){.count = 2, .metered = 2});
 }
 
 START_TEST(uplinks_u7_metered_standby_is_cheap)
@@ -212,6 +217,16 @@ START_TEST(uplinks_u7_metered_standby_is_cheap_behind_a_forgetful_nat)
 }
 END_TEST
 
+START_TEST(free_uplink_keeps_its_nat_mapping_beside_a_metered_one)
+{
+    begin_metered();
+    w.step = TF_SECOND;
+    (void)run_with_nat_on(0, 10 * MINUTE, NAT_BRIEF);
+    ck_assert_uint_eq(world_bearer_stats(&w.apps[0]).moves, 0);
+    (void)world_finish(&w, RECOVERY);
+}
+END_TEST
+
 /* The first uplink dies while the NAT has a mapping that is not validated, or none. The metered stream may die with it. */
 START_TEST(uplinks_u7_failover_behind_a_forgetful_nat)
 {
@@ -237,6 +252,7 @@ int main(void)
         uplinks_u9_late_hello_does_not_end_the_session,
         uplinks_u7_metered_standby_is_cheap,
         uplinks_u7_metered_standby_is_cheap_behind_a_forgetful_nat,
+        free_uplink_keeps_its_nat_mapping_beside_a_metered_one,
         uplinks_u7_failover_behind_a_forgetful_nat,
         NULL,
     };
