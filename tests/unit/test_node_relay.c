@@ -4,6 +4,7 @@
 
 #include "node/lab/sim/host.h"
 #include "node/lab/sim/support.h"
+#include "node/relay/group/peers.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
@@ -372,6 +373,31 @@ START_TEST(relay_service_tries_each_address_of_its_server)
 }
 END_TEST
 
+START_TEST(relay_dials_members_with_the_keepalive_of_their_relay)
+{
+    static const struct {
+        const char *lines;
+        tf_time keepalive;
+    } rows[] = {{"options = uplinks=eth0\n", TF_KEEPALIVE},
+                {"options = keepalive=20s\n", 20 * TF_SECOND},
+                {"options = uplinks=eth0&metered=eth0\n", 60 * TF_SECOND},
+                {"options = uplinks=eth0&metered=eth0\n[limits]\nkeepalive = 1500ms\n", 1500 * TF_MS}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        char sections[256];
+        begin();
+        configure(depot, DEPOT);
+        must_start(depot);
+        (void)snprintf(sections, sizeof(sections), "join = yes\n%s[mesh]\ngroup = team@depot\n", rows[i].lines);
+        enroll_car(sections);
+        const tf_node *node = tf_daemon_node(car->relay);
+        const tf_target member = tf_group_target(node, tf_daemon_config(car->relay), &(tf_group_member){0});
+        ck_assert_uint_eq(tf_node_keepalive(node, &member), rows[i].keepalive);
+        ck_assert_uint_eq(member.keepalive % TF_SECOND, 0);
+        end();
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {relay_failed_open_names_its_stage_and_leaves_nothing,
@@ -381,6 +407,7 @@ int main(void)
                                   relay_drain_ends_even_if_a_peer_is_silent,
                                   relay_serves_http_in_virtual_time_and_restarts_after_a_kill,
                                   relay_service_tries_each_address_of_its_server,
+                                  relay_dials_members_with_the_keepalive_of_their_relay,
                                   NULL};
     return tf_test_run_waiting("node/relay", tests);
 }
