@@ -7,3 +7,34 @@ bool tf_link_keeps_bulk_unmetered(const tf_link *link)
 {
     return tf_plan_keeps_bulk_unmetered(&link->bond->plan);
 }
+
+bool tf_link_uses_metered(const tf_link *link)
+{
+    return tf_plan_uses_metered(&link->bond->plan);
+}
+
+void tf_link_mark_small(tf_link *link, tf_time now)
+{
+    tf_link_bond *bond = link->bond;
+    bond->plan.small_end = tf_link_ring_end(&bond->ring);
+    if (bond->plan.reserves_main) {
+        tf_link_enter(link, now);
+        tf_link_replan(link, now);
+    }
+}
+
+bool tf_link_reserves_main(const tf_link *link)
+{
+    return link->bond->plan.reserves_main && tf_link_has_bulk(link);
+}
+
+bool tf_link_receives_backlog(const tf_link *link)
+{
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        const tf_time joins_follow = 2 * leg->routes[TF_ROUTE_STREAM].rtt.smoothed; /* the peer awaits our ack */
+        if (leg->bulk_at != 0 && link->bond->now < leg->bulk_at + joins_follow + TF_QUEUE_WAIT_MAX) {
+            return true;
+        }
+    }
+    return false;
+}

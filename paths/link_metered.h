@@ -7,5 +7,15 @@
 /* True during a short gap in the unmetered leg that has the backlog, and while the metered slot outlasts that gap. The
  * bulk sequence then stays off metered legs. If the gap lasts, they resend what is unacked. */
 bool tf_link_keeps_bulk_unmetered(const tf_link *link);
+/* Like tf_link_is_metered, but also while a metered leg carries only small messages. */
+bool tf_link_uses_metered(const tf_link *link);
+
+/* Beside a slow route, another one may get a *limited* slot. It sends no bulk and no flows, and the main sequence only up
+ * to the last mark. This sets a mark after the newest message. Without a bulk sequence, tf_link_send does so. */
+void tf_link_mark_small(tf_link *link, tf_time now);
+/* There is a limited slot, or may soon be. Whatever must not take it belongs in the bulk sequence. */
+bool tf_link_reserves_main(const tf_link *link);
+/* Bulk or large messages have just arrived, so our acks for them deserve no mark. */
+bool tf_link_receives_backlog(const tf_link *link);
 
 #endif

@@ -125,7 +125,7 @@ static tf_err deliver_messages(const tf_port *port, tf_subscription *subscriptio
         tf_subscription_outlet(subscription)->output_until = sent(port);
     }
     if (sent(port) > before) {
-        tf_source_claim_output(&tf_subscription_outlet(subscription)->source, port->conn);
+        tf_source_claim_output(&tf_subscription_outlet(subscription)->source, port->conn, args.len);
     }
     return err;
 }

@@ -1,6 +1,7 @@
 /* The pipes of a node, and the connections that they belong to. */
 #include "node/base/name.h"
 #include "node/mesh/pipe_internal.h"
+#include "paths/link_metered.h"
 
 static void group_init(tf_pipe_group *group, tf_conn *conn)
 {
@@ -58,7 +59,7 @@ static void disconnect(tf_pipe *pipe, tf_slice text)
 /* A relay reports the change to the other end of each circuit. */
 static void follow_metering(tf_pipe_group *group)
 {
-    const bool is_metered = tf_link_is_metered(group->conn->link);
+    const bool is_metered = tf_link_uses_metered(group->conn->link);
     if (is_metered == group->is_metered) {
         return;
     }

@@ -11,9 +11,9 @@
 #define CYCLE (40 * TF_SECOND)                     /* trials that fail send under a tenth through the relay */
 #define AMPLE_RATE 5000000u /* bytes a second; such a route is usually a LAN, which a trial would only hold up */
 
-static bool may_be_faster(const tf_plan_leg *leg, tf_route route)
+bool tf_plan_may_be_faster(const tf_plan_leg *leg, tf_route route)
 {
-    return route == TF_ROUTE_STREAM && leg->spans && leg->outer_rtt != 0;
+    return route == TF_ROUTE_STREAM && leg->spans && leg->plan->now >= *leg->flows_until;
 }
 
 static uint64_t rate_of(const tf_plan_leg *leg, tf_route route)
@@ -48,7 +48,7 @@ static const tf_plan_leg *find_fastest(const tf_plan_leg *leg, tf_route kind, ui
 static const tf_route_flight *find_compared(const tf_plan *plan)
 {
     for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
-        if (!may_be_faster(leg, TF_ROUTE_STREAM)) {
+        if (!tf_plan_may_be_faster(leg, TF_ROUTE_STREAM)) {
             continue;
         }
         const tf_plan_leg *direct = find_fastest(leg, TF_ROUTE_DATAGRAM, 0);
@@ -81,7 +81,7 @@ static bool is_on_trial(const tf_plan_leg *leg, tf_route route)
 {
     const tf_plan_cycle *cycle = &leg->plan->cycle;
     bool is_due = cycle->elapsed >= TRIAL_FROM && cycle->elapsed < TRIAL_UNTIL && cycle->direct_rate < AMPLE_RATE;
-    return is_due && may_be_faster(leg, route) && find_fastest(leg, route, 0) == leg;
+    return is_due && tf_plan_may_be_faster(leg, route) && find_fastest(leg, route, 0) == leg;
 }
 
 /* --- choosing --- */
@@ -91,7 +91,7 @@ static bool is_on_trial(const tf_plan_leg *leg, tf_route route)
 static uint64_t rate_to_replace(const tf_plan_leg *direct)
 {
     const tf_plan_cycle *cycle = &direct->plan->cycle;
-    if (!may_be_faster(direct, TF_ROUTE_STREAM) || cycle->elapsed >= RECOVERED_AT) {
+    if (!tf_plan_may_be_faster(direct, TF_ROUTE_STREAM) || cycle->elapsed >= RECOVERED_AT) {
         return clearly_above(rate_of(direct, TF_ROUTE_DATAGRAM));
     }
     if (cycle->elapsed < TRIAL_FROM) {

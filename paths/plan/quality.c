@@ -184,6 +184,7 @@ static void end_delay_round(tf_plan_leg *leg, tf_time now)
         }
     }
     q->delay = q->least;
+    q->shortest = q->shortest == 0 ? q->least : tf_time_min(q->shortest, q->least);
     q->least = 0;
     q->delay_at = now;
 }
@@ -192,6 +193,12 @@ static void end_delay_round(tf_plan_leg *leg, tf_time now)
 static tf_time delay_round_ends(const tf_plan_quality *q)
 {
     return q->least == 0 ? TF_NEVER : q->delay_at + tf_time_max(ROUND / 2, q->least);
+}
+
+/* Behind a long queue, they add up to as many bytes as a backlog (scenario late-rival). */
+static bool has_only_small(const tf_plan_leg *leg)
+{
+    return leg->plan->reserves_main && !tf_plan_has_bulk_in_flight(leg) && !tf_plan_has_heavy_flows(leg->plan);
 }
 
 static void follow_delay(tf_plan_leg *leg, tf_time now)
@@ -204,7 +211,7 @@ static void follow_delay(tf_plan_leg *leg, tf_time now)
             q->least = q->least == 0 ? sample : tf_time_min(q->least, sample);
         }
         q->samples[i] = route->rtt.samples;
-        q->loaded_at = tf_plan_unconfirmed(leg, i) > LOADED_BYTES ? now : q->loaded_at;
+        q->loaded_at = tf_plan_unconfirmed(leg, i) > LOADED_BYTES && !has_only_small(leg) ? now : q->loaded_at;
     }
     if (delay_round_ends(q) <= now) {
         end_delay_round(leg, now);
@@ -250,7 +257,7 @@ static bool flows_suffer(const tf_plan_leg *leg)
  * not the other member's (scenario member-video-metered). */
 static bool starves_circuit(const tf_plan_leg *leg)
 {
-    const bool has_queue = leg->quality.delay > leg->routes[TF_ROUTE_STREAM].rtt.least + FLOW_QUEUE;
+    const bool has_queue = leg->quality.delay > leg->quality.shortest + FLOW_QUEUE;
     const bool is_cause = has_queue || tf_plan_quality_is(leg, TF_POOR_FLOWS); /* a substitute drains the queue */
     return leg->plan->round.is_starved && is_cause && leg->plan->config->max_delay != 0;
 }
@@ -341,7 +348,7 @@ static void forget(tf_plan_quality *q)
         q->grades[i].poor = false;
         q->grades[i].strikes = 0;
     }
-    q->delay = q->least = 0;
+    q->delay = q->shortest = q->least = 0;
 }
 
 void tf_plan_quality_update(tf_plan *plan, tf_time now)

@@ -31,6 +31,7 @@ typedef struct tf_plan_quality {
     /* the round trip */
     uint8_t inquiries;
     tf_time delay; /* the least of the last round; 0: unknown */
+    tf_time shortest; /* of all rounds; a route's own estimate starts again after a stall, often behind a queue */
     tf_time least; /* of the samples since `delay_at`; 0: there is none */
     tf_time delay_at;
     tf_time paused_until;              /* the backlog waits, to show the round trip without it */

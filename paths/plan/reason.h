@@ -14,6 +14,7 @@
     X(NARROW, "standby", "the uplink is too slow for two copies")                                                      \
     X(NO_BACKLOG, "ready", "the link keeps up")                                                                        \
     X(SAVING, "resting", "it is metered, and another route works")                                                     \
+    X(HELPING, "resting", "it only takes small messages from a slow route")                                            \
     X(PAUSED, "resting", "checking the round trip against max-delay")                                                  \
     X(SLOWER, "resting", "%s is faster")                                                                               \
     X(NOT_FASTER, "resting", "%s is about as fast")                                                                    \

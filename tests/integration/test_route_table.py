@@ -58,11 +58,14 @@ FAULTS = {
     "udp_of_relayed_caller": (ROWS["relayed_caller"], *UDP_FAILS),
     "first_uplink": (ROWS["two_uplinks"], *WIFI_FAILS),
     "wifi_beside_metered": (ROWS["metered_standby"], *WIFI_FAILS),
+    "wifi_of_metered_bridge": (ROWS["bridge"]._replace(options=METERED), *WIFI_FAILS),
+    "wifi_of_metered_direct_members": (ROWS["direct_members"]._replace(options=METERED), *WIFI_FAILS),
+    "wifi_of_metered_relayed_members": (ROWS["relayed_members"]._replace(options=METERED), *WIFI_FAILS),
+    "lan_of_metered_members": (ROWS["lan_members"]._replace(options=METERED), "LAN", "relay"),
     "wifi_with_max_delay": (ROWS["metered_standby"]._replace(options=MAX_DELAY), *WIFI_FAILS),
-    "tcp_of_metered_alone": (ROWS["metered_alone"]._replace(options=MAX_DELAY), "LTE TCP", "LTE UDP"),
+    "tcp_of_metered_alone": (ROWS["metered_alone"], "LTE TCP", "LTE UDP"),
 }
-STAY_SLOW = "lan", "wifi_beside_metered"  # the manual's exceptions
-ALARMS = 100, 300, 0.05  # like SMALL; larger ones that pile up count as a backlog
+ALARMS = 100, 300, 0.05  # like SMALL
 CRAWL_KBITS = 30  # half of what they need, so acks keep coming
 RELIEF = 0.5  # of their bytes; a helper rests whenever the slow way has caught up
 FAILOVER_MAX = 2.0  # seconds; without a failover, the last of these messages would wait longer
@@ -160,7 +163,6 @@ for key, value in FANOUT_VARIANTS.items():
     add_test(f"routes_of_{key}_with_fanout", check_fanout, value)
 for key, value in FAULTS.items():
     add_test(f"dead_{key}_is_replaced", check_failover, True, *value)
-    if key not in STAY_SLOW:
-        add_test(f"slow_{key}_is_replaced", check_failover, False, *value)
+    add_test(f"slow_{key}_is_replaced", check_failover, False, *value)
 
 lib.main(globals())
