@@ -47,13 +47,17 @@ def longest_pause(run: Run, arrivals: list[float]) -> float:
 def figures_of(word: str, run: Run, result: Result, beside: dict[str, list[Result]]) -> Iterator[tuple[str, float]]:
     if word == "recover":
         yield "seconds until it carries the backlog", recovery_time(run, result.arrivals)
-    if word in ("cut", "crawl"):
+    if word in ("cut", "crawl", "metered") and result.alarms:
         yield "worst alarm, s", max(result.alarms)
+    if word == "metered" and result.alarms:
+        yield "median alarm, s", median(result.alarms)
+    if word in ("metered", "loss"):
+        yield "backlog, Mbit/s", result.rate / 1e6
     if word == "cut":
         yield "longest pause of the backlog, s", longest_pause(run, result.arrivals)
     if word == "addresses":
         yield "IP bytes for a byte of backlog", sum(result.ip_rates) / max(result.rate, LEAST)
-    if word == "spare":
+    if word in ("spare", "metered"):
         yield "kbit/s on the second uplink", result.ip_rates[1] / 1000
     if word == "alone":
         yield "alarms' p99, s", percentile(result.alarms, 0.99)

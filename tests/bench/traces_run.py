@@ -52,6 +52,8 @@ class Run:
     options: tuple[str, ...] = ()  # of the URI
     changes: tuple[tuple[int, int, str], ...] = ()  # a second from FAULT_AT on, an uplink and a command of tf-path
     splits_addresses: bool = False  # each end sees different addresses for TCP and UDP
+    has_rival: bool = False  # a TCP transfer beside the load, on the first uplink
+    has_alarms: bool = True
     throttle: tuple[str, int] | None = None  # a protocol and kbit/s; 0 drops it
 
 
@@ -260,10 +262,23 @@ class Drive:
             self.meter.start_thread(self.repeat, 4 * ALARM_INTERVAL, self.alarms.send)
         elif self.run.system == "idle":
             self.meter.start_thread(self.repeat, ALARM_INTERVAL, self.raw.send)
-        else:
+        elif self.run.has_alarms:
             self.meter.start_thread(self.repeat, ALARM_INTERVAL, self.alarms.send)
-            if load == "backlog":
-                self.meter.start_thread(self.repeat, 0.2, self.refill)
+        if load == "backlog" and self.run.system != "idle":
+            self.meter.start_thread(self.repeat, 0.2, self.refill)
+
+    def start_rival(self) -> None:
+        source, _, (sink,) = self.site.open_tcp()
+
+        def send() -> None:
+            while time.monotonic() < self.end:
+                source.sendall(bytes(MESSAGE_SIZE))
+
+        def receive() -> None:
+            while sink.recv(PHOTO_SIZE):
+                pass
+        self.meter.start_thread(send)
+        self.meter.start_thread(receive)
 
     def measure(self) -> Result:
         run, meter = self.run, self.meter
@@ -273,6 +288,8 @@ class Drive:
         start = time.monotonic()
         self.end = start + run.seconds
         self.start_traffic()
+        if run.has_rival:
+            self.start_rival()
         meter.pause(FAULT_AT)
         if run.throttle:
             throttle(self.site, *run.throttle)
