@@ -84,6 +84,22 @@ START_TEST(link_mtu_of_a_path_lets_packets_carry_several_segments)
 }
 END_TEST
 
+/* Small messages would wait behind the probe, on a path that is already in trouble. */
+START_TEST(link_mtu_is_not_searched_because_the_stream_stalls)
+{
+    start_with(20 * TF_MS, false);
+    stream_hole(true);
+    traffic_start(t, 0, 50 * TF_MS, 40, MESSAGE, MESSAGE);
+    ends_run_for(&t->ends, 3 * TF_SECOND);
+    ck_assert_int_ne(verdict(0, TF_ROUTE_STREAM), TF_VERDICT_UP);
+    ck_assert_uint_eq(mtu(0), TF_PACKET_BASE);
+    traffic_start(t, 0, TF_MS, 41, LARGE_MIN, LARGE_MIN);
+    ends_run_for(&t->ends, TF_SECOND);
+    ck_assert_uint_eq(mtu(0), TF_PACKET_MAX);
+    finish(TF_SECOND);
+}
+END_TEST
+
 /* Idle links send no probes; a larger size is tried after 600 s, if there was data. */
 START_TEST(link_mtu_is_raised_with_data_only)
 {
@@ -296,6 +312,7 @@ int main(void)
     suite_add_tcase(suite, tcase);
     tcase_add_test(tcase, link_mtu_is_found_for_each_direction_once_data_flows);
     tcase_add_test(tcase, link_mtu_of_a_path_lets_packets_carry_several_segments);
+    tcase_add_test(tcase, link_mtu_is_not_searched_because_the_stream_stalls);
     tcase_add_test(tcase, link_mtu_is_raised_with_data_only);
     tcase_add_loop_test(tcase, link_mtu_hole_in_mid_run_heals, 0, 6);
     tcase_add_test(tcase, link_mtu_hole_with_a_stream_hole_costs_round_trips);
