@@ -172,6 +172,8 @@ tf_long_sim_case(sim_throttle_uneven sim_throttle uneven 2 4)
 tf_program(sim_two_uplinks SOURCES narrow/sim_two_uplinks.c LINK tf_sim_narrow)
 tf_test(sim_two_uplinks sim 600)
 tf_long_sim_case(sim_two_uplinks_cut sim_two_uplinks cut 1 16)
+tf_program(sim_narrow_loss SOURCES narrow/sim_narrow_loss.c LINK tf_sim_narrow)
+tf_test(sim_narrow_loss sim 600)
 tf_program(sim_bottleneck SOURCES narrow/sim_bottleneck.c LINK tf_sim_net PkgConfig::CHECK)
 tf_test(sim_bottleneck sim 600)
 # The test's own allocation failures are limited to the circuit core (mesh.c).
@@ -216,8 +218,8 @@ tf_test(sim_nodes sim 1800 ${seeds} --jobs 2)
 set_tests_properties(sim_nodes PROPERTIES PROCESSORS 2)
 tf_sim_case(sim_nodes_no_echo_after_the_clock_steps_back sim_nodes --seed 53708629)
 # These judge costs and delays. The other simulations of links and uplinks run that code under the sanitizers.
-set_property(TEST sim_latency sim_link_bytes sim_link_costs sim_link_redundancy sim_narrow sim_small_messages
-             APPEND PROPERTY LABELS variant)
+set_property(TEST sim_latency sim_link_bytes sim_link_costs sim_link_redundancy sim_narrow sim_narrow_loss
+                  sim_small_messages APPEND PROPERTY LABELS variant)
 # Those that take long come first, so that no processor waits for the last one.
 set_tests_properties(sim_disk sim_link_redundancy sim_refs_order sim_latency sim_cluster sim_uplinks sim_link_cases
                      PROPERTIES COST 10)

@@ -72,9 +72,19 @@ START_TEST(random_loss_hardly_slows_the_sender)
 }
 END_TEST
 
+START_TEST(moderate_loss_starts_no_limit)
+{
+    start(1);
+    for (unsigned packet = 1; packet <= 1000; packet++, p.now += 10 * TF_MS) {
+        ck_assert_uint_eq(tf_link_policer_sent(&p.policer, p.now, PACKET), 0);
+        tf_link_policer_count(&p.policer, p.now, p.now - RTT_MS * TF_MS, PACKET, packet % 10 == 0);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {sender_follows_a_policer_until_it_is_removed, random_loss_hardly_slows_the_sender,
-                                  NULL};
+                                  moderate_loss_starts_no_limit, NULL};
     return tf_test_run("paths/link_policer", tests);
 }
