@@ -148,9 +148,9 @@ tf_program(sim_scenario SOURCES narrow/sim_scenario.c LINK tf_sim_narrow)
 # `tests/run ci` runs these without sanitizers, which would take four times as long.
 tf_sim_case(sim_scenarios python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.py $<TARGET_FILE:sim_scenario>)
 set_tests_properties(sim_scenarios PROPERTIES LABELS scenarios TIMEOUT 1800)
-# No other short test measures what forwarded video costs on a metered uplink.
+# No other short test measures what takes a metered uplink.
 tf_sim_case(sim_scenarios_metered python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.py $<TARGET_FILE:sim_scenario>
-            flow-metered-gaps)
+            flow-metered-gaps default-crawl default-unmetered)
 tf_sim_case(sim_scenarios_uplinks python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.py $<TARGET_FILE:sim_scenario>
             copy-direct copy-last-down group-backlog flow-bond-uneven)
 tf_program(sim_narrow SOURCES narrow/cases.c narrow/sim_narrow.c LINK tf_sim_narrow)
