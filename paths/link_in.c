@@ -233,6 +233,7 @@ static tf_err apply_bulk(tf_link *link, const tf_link_arrival *arrival, const tf
     }
     seen->obliging = seen->data = true;
     link->bulk_at = arrival->now;
+    bond->bulk_until = arrival->now + 2 * link->routes[arrival->route].rtt.smoothed + TF_QUEUE_WAIT_MAX;
     return tf_link_recv_accept(bond->bulk_recv, arrival, &frame->u.segment, seen->judged++);
 }
 

@@ -28,13 +28,7 @@ bool tf_link_reserves_main(const tf_link *link)
     return link->bond->plan.reserves_main && tf_link_has_bulk(link);
 }
 
-bool tf_link_receives_backlog(const tf_link *link)
+bool tf_link_receives_bulk(const tf_link *link)
 {
-    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        const tf_time joins_follow = 2 * leg->routes[TF_ROUTE_STREAM].rtt.smoothed; /* the peer awaits our ack */
-        if (leg->bulk_at != 0 && link->bond->now < leg->bulk_at + joins_follow + TF_QUEUE_WAIT_MAX) {
-            return true;
-        }
-    }
-    return false;
+    return link->bond->now < link->bond->bulk_until;
 }

@@ -15,7 +15,7 @@ bool tf_link_uses_metered(const tf_link *link);
 void tf_link_mark_small(tf_link *link, tf_time now);
 /* There is a limited slot, or may soon be. Whatever must not take it belongs in the bulk sequence. */
 bool tf_link_reserves_main(const tf_link *link);
-/* Bulk or large messages have just arrived, so our acks for them deserve no mark. */
-bool tf_link_receives_backlog(const tf_link *link);
+/* Bulk has just arrived, or its joins may still be on their way. Our acks for it deserve no mark. */
+bool tf_link_receives_bulk(const tf_link *link);
 
 #endif

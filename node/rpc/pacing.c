@@ -113,7 +113,7 @@ static uint64_t count_waiting(const tf_source *source)
 
 static tf_pace pace(void *owner, size_t len, tf_time deadline)
 {
-    tf_scheduler_note_message(owner, len, deadline);
+    tf_small_note_message(owner, len, deadline);
     return tf_scheduler_waits_for_route(owner, deadline) ? TF_PACE_LATER : tf_scheduler_pace(owner, len);
 }
 
@@ -127,7 +127,7 @@ static void *added(void *owner, tf_deferred *message)
     }
     *p = (paced){.source.kind = &kind, .message = message, .sent = tf_session_sent(conn->session)};
     tf_list_append(&conn->pacing.all, &p->in_all);
-    tf_scheduler_note_deferred(conn);
+    tf_small_note_deferred(conn);
     bool is_in_turn = conn->scheduler.turn.source != NULL;
     p->is_one_way = !is_in_turn && !tf_deferred_has_result(message);
     bool needs_turn = tf_deferred_body(message).len > TF_BULK_MIN ||

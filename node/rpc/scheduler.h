@@ -4,6 +4,7 @@
 #define TF_NODE_RPC_SCHEDULER_H
 
 #include "node/rpc/pacing.h"
+#include "node/rpc/small.h"
 #include "node/rpc/turn_order.h"
 
 #define TF_BULK_MIN 512u /* up to this size, a message is not worth a body and a join */
@@ -15,6 +16,7 @@ typedef struct tf_scheduler {
     tf_list paused;
     tf_list held;
     tf_transfers transfers;
+    tf_small_output small;
     tf_list pool_queues[TF_ALL_POOLS]; /* sources that wait for a reservation */
     size_t lacking_room;               /* sources that this run has found so */
     size_t pool_waiters;               /* in all of those */
@@ -25,8 +27,6 @@ typedef struct tf_scheduler {
     tf_time drained_at;                /* when a run last began without a backlog */
     bool has_backlog;                  /* the last run left sources ready */
     bool is_visited;                   /* set by the dispatcher: a run is about to follow */
-    bool has_small;                    /* among the messages that wait for the link: see tf_link_mark_small */
-    bool is_newest_small;              /* the same for the last one, which may yet turn out otherwise */
     bool is_closing;
     bool is_stopped;
     /* The turn in progress */
@@ -49,9 +49,6 @@ TF_MUST_CHECK tf_err tf_scheduler_run(tf_conn *conn, bool *more);
 
 /* -- for pacing.c -- */
 void tf_scheduler_ask_for_run(tf_conn *conn);
-/* A call or an answer is about to enter the session, unless tf_scheduler_note_deferred follows. */
-void tf_scheduler_note_message(tf_conn *conn, size_t len, tf_time deadline);
-void tf_scheduler_note_deferred(tf_conn *conn);
 tf_pace tf_scheduler_pace(const tf_conn *conn, size_t len);
 /* Calls with a deadline do not pile up in the session during an outage, because nothing can be taken back from there. */
 bool tf_scheduler_waits_for_route(const tf_conn *conn, tf_time deadline);

@@ -117,6 +117,17 @@ tf_turn tf_turn_order_next_urgent(const tf_turn_order *order)
     return (tf_turn){.source = first_fresh(&order->classes[0], TF_FRESH_LEVELS), .is_fresh = true};
 }
 
+tf_turn tf_turn_order_next_fresh(const tf_turn_order *order)
+{
+    for (size_t rank = 0; rank < TF_PRIORITY_COUNT; rank++) {
+        tf_source *source = first_fresh(&order->classes[rank], TF_FRESH_LEVELS);
+        if (source != NULL) {
+            return (tf_turn){source, rank, .is_fresh = true};
+        }
+    }
+    return (tf_turn){0};
+}
+
 void tf_turn_order_refund(tf_turn_order *order, size_t unacked)
 {
     if (order->overdrawn > unacked) {

@@ -43,6 +43,8 @@ void tf_turn_order_remove(tf_turn_order *order, tf_source *source);
 tf_turn tf_turn_order_next(tf_turn_order *order, size_t quantum, bool has_room);
 /* A turn for the first fresh source of class high, if there is one. */
 tf_turn tf_turn_order_next_urgent(const tf_turn_order *order);
+/* The same for the highest class that has a fresh source. */
+tf_turn tf_turn_order_next_fresh(const tf_turn_order *order);
 /* At most that many bytes of the overdraft are still on their way. */
 void tf_turn_order_refund(tf_turn_order *order, size_t unacked);
 void tf_turn_order_charge(tf_turn_order *order, const tf_turn *turn, size_t bytes);
