@@ -60,7 +60,9 @@ static void choose_keepalive(tf_link *link)
 {
     const bool is_short = link->keeps_mapping && !tf_plan_holds(&link->plan, TF_ROUTE_DATAGRAM);
     const tf_time agreed = link->bond->config.keepalive;
-    link->routes[TF_ROUTE_DATAGRAM].keepalive = is_short ? tf_time_min(agreed, TF_MAPPING_KEEPALIVE) : agreed;
+    const tf_time usual = link->leg.keepalive != 0 ? tf_time_min(link->leg.keepalive, agreed) : agreed;
+    link->routes[TF_ROUTE_STREAM].keepalive = usual;
+    link->routes[TF_ROUTE_DATAGRAM].keepalive = is_short ? tf_time_min(usual, TF_MAPPING_KEEPALIVE) : usual;
 }
 
 void tf_link_keep_mapping(tf_link *link, tf_time now, bool keeps)

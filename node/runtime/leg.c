@@ -323,18 +323,12 @@ tf_leg *tf_leg_next(const tf_node *node, const tf_leg *after)
     return leg;
 }
 
-/* The keepalive of metered= saves nothing on a free uplink. If a NAT forgot its datagram route, the peer's next message
- * would have one copy, and the route would count as lossy. */
-static bool keeps_free_mappings(const tf_leg *leg)
+/* The long keepalive of metered= saves nothing on a free uplink. A NAT could forget its route. And with a stale round trip,
+ * a new queue there would look like an outage, and move a backlog to the metered uplink (scenario default-rival). */
+static bool is_free_beside_metered(const tf_connection *c, const tf_agreed *agreed, const tf_peer *via)
 {
-    const tf_connection *c = leg->connection;
-    return c->peer != NULL && c->agreed.dialler && leg->via == NULL &&
+    return c->peer != NULL && agreed->dialler && via == NULL && !agreed->leg.metered &&
            tf_node_has_metered_keepalive(c->node, &c->peer->uri);
-}
-
-void tf_leg_keep_mapping(tf_leg *leg, bool keeps)
-{
-    tf_link_keep_mapping(leg->link, tf_edge_now(), keeps || (keeps_free_mappings(leg) && !leg->offer.metered));
 }
 
 tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed, const tf_peer *via, uint64_t circuit)
@@ -343,7 +337,8 @@ tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed, cons
                                   .rank = agreed->leg.rank,
                                   .metered = agreed->leg.metered,
                                   .relayed = via != NULL,
-                                  .relays = agreed->leg.relays};
+                                  .relays = agreed->leg.relays,
+                                  .keepalive = is_free_beside_metered(c, agreed, via) ? TF_KEEPALIVE : 0};
     tf_leg *leg = tf_leg_find(c, config.id);
     tf_link *link = NULL;
     tf_err err = tf_link_open_leg(c->link, tf_edge_now(), &config, &link);
@@ -365,9 +360,6 @@ tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed, cons
     leg->via = via;
     leg->remote_connection_id = agreed->remote_connection_id;
     leg->circuit = circuit;
-    if (keeps_free_mappings(leg)) { /* the leg may have moved to another uplink */
-        tf_leg_keep_mapping(leg, false);
-    }
     tf_direct_leg_opened(leg);
     *out = leg;
     return TF_OK;

@@ -53,9 +53,6 @@ struct tf_leg {
 tf_leg *tf_leg_find(const tf_connection *c, unsigned id);
 /* Iterates over the legs of all connections, starting with after = NULL. */
 tf_leg *tf_leg_next(const tf_node *node, const tf_leg *after);
-/* Whether the datagram route sends often enough for a forgetful NAT. Beside a metered uplink, a free one does so anyway,
- * unless a keepalive is set. */
-void tf_leg_keep_mapping(tf_leg *leg, bool keeps);
 /* The parts of tf_connection_open_leg and tf_connection_adopt that concern the leg. A new leg precedes c->legs. */
 TF_MUST_CHECK tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed, const tf_peer *via,
                                  uint64_t circuit);
