@@ -75,6 +75,11 @@ void tf_small_note_source(tf_conn *conn, tf_source *source, size_t len)
     }
 }
 
+void tf_small_note_opening(tf_conn *conn)
+{
+    conn->scheduler.small.is_newest = true;
+}
+
 void tf_small_note_flushed(tf_conn *conn)
 {
     tf_small_output *output = &conn->scheduler.small;

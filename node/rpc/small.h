@@ -24,6 +24,8 @@ void tf_small_note_message(tf_conn *conn, size_t len, tf_time deadline);
 void tf_small_note_deferred(tf_conn *conn);
 /* It was this source's, although outside a turn. */
 void tf_small_note_source(tf_conn *conn, tf_source *source, size_t len);
+/* It opens a pipe or answers that, so it is no ack. */
+void tf_small_note_opening(tf_conn *conn);
 /* The link has taken all of the session's messages. */
 void tf_small_note_flushed(tf_conn *conn);
 
