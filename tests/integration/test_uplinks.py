@@ -351,8 +351,8 @@ def test_p3_u5_matrix_of_conditions_by_name(site):
 @lib.timed
 @on_site
 def test_wifi_and_lte_commands_of_the_manual(site):
-    commands = (manual.block("ping 'depot?uplinks") + manual.block("max-delay=")
-                + manual.block("bond=yes")).splitlines()
+    commands = (manual.block("ping 'depot?uplinks") + manual.block("metered=wwan0' telemetry")
+                + manual.block("max-delay=") + manual.block("bond=yes")).splitlines()
     commands.append("echo hello | twofold pub --spool outbox 'depot?uplinks=auto&metered=wwan*' telemetry")
     uri = f"twofold://{site.relay.node}@{RELAY}"
     site.world.twofold("remote", "add", "depot", uri, "-i", site.world.key("pub")).succeeds()
@@ -368,7 +368,7 @@ def test_wifi_and_lte_commands_of_the_manual(site):
                 continue
             lib.check_unless_paused(program.wait() == (DEGRADED if wifi_dead else OK), 1, program.err.text())
             assert "wlan0" in program.out.text() and "wwan0" in program.out.text(), program.out.text()
-    assert site.client("cat", "uplinks=wwan0", "telemetry").ends(OK)[0] == b"hello\n" * 8
+    assert site.client("cat", "uplinks=wwan0", "telemetry").ends(OK)[0] == b"hello\n" * 10
 
     video = site.start("a", "sh", "-c", "exec " + manual.block("--metered no").replace("twofold", '"$0"'),
                        lib.TWOFOLD, cwd=site.world.folder)
