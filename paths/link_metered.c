@@ -25,7 +25,7 @@ void tf_link_mark_small(tf_link *link, tf_time now)
 
 bool tf_link_reserves_main(const tf_link *link)
 {
-    return link->bond->plan.reserves_main && tf_link_has_bulk(link);
+    return link->bond->plan.reserves_main;
 }
 
 bool tf_link_receives_bulk(const tf_link *link)

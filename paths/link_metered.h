@@ -11,7 +11,7 @@ bool tf_link_keeps_bulk_unmetered(const tf_link *link);
 bool tf_link_uses_metered(const tf_link *link);
 
 /* Beside a slow route, another one may get a *limited* slot. It sends no bulk and no flows, and the main sequence only up
- * to the last mark. This sets a mark after the newest message. Without a bulk sequence, tf_link_send does so. */
+ * to the last mark. This sets a mark after the newest message. */
 void tf_link_mark_small(tf_link *link, tf_time now);
 /* There is a limited slot, or may soon be. Whatever must not take it belongs in the bulk sequence. */
 bool tf_link_reserves_main(const tf_link *link);

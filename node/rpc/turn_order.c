@@ -112,11 +112,6 @@ tf_turn tf_turn_order_next(tf_turn_order *order, size_t quantum, bool has_room)
     return (tf_turn){is_fresh ? fresh : first_in_round(c, quantum), rank, is_fresh, .is_outranked = rank > top};
 }
 
-tf_turn tf_turn_order_next_urgent(const tf_turn_order *order)
-{
-    return (tf_turn){.source = first_fresh(&order->classes[0], TF_FRESH_LEVELS), .is_fresh = true};
-}
-
 tf_turn tf_turn_order_next_fresh(const tf_turn_order *order)
 {
     for (size_t rank = 0; rank < TF_PRIORITY_COUNT; rank++) {

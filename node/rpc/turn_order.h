@@ -41,9 +41,7 @@ void tf_turn_order_add(tf_turn_order *order, tf_source *source, uint64_t waiting
 void tf_turn_order_remove(tf_turn_order *order, tf_source *source);
 /* Without room, only fresh sources with a small message get turns, for a few quanta in all. */
 tf_turn tf_turn_order_next(tf_turn_order *order, size_t quantum, bool has_room);
-/* A turn for the first fresh source of class high, if there is one. */
-tf_turn tf_turn_order_next_urgent(const tf_turn_order *order);
-/* The same for the highest class that has a fresh source. */
+/* A turn for the first fresh source of the highest class that has one. */
 tf_turn tf_turn_order_next_fresh(const tf_turn_order *order);
 /* At most that many bytes of the overdraft are still on their way. */
 void tf_turn_order_refund(tf_turn_order *order, size_t unacked);
