@@ -308,7 +308,8 @@ static tf_err defer_call(tf_router_peer *to, const tf_parcel *parcel, tf_record 
 tf_err tf_router_send_or_defer(tf_router_peer *to, const tf_parcel *parcel, tf_record *target)
 {
     const tf_pacer *pacer = to->deferred.pacer;
-    tf_pace pace = pacer == NULL ? TF_PACE_NOW : pacer->pace(to->owner, parcel->args.len, parcel->deadline);
+    const tf_outgoing call = {parcel->args.len, parcel->deadline, parcel->from != NULL || parcel->deadline != 0};
+    tf_pace pace = pacer == NULL ? TF_PACE_NOW : pacer->pace(to->owner, call);
     if (parcel->overtakes || (pace == TF_PACE_NOW && first_call(to, target->local) == NULL)) {
         return tf_router_send_over(to->router, parcel, target, NULL);
     }
@@ -327,9 +328,14 @@ static bool answer_waits(const tf_router_peer *peer, const tf_record *promise)
     if (peer == NULL || peer->failed || peer->deferred.pacer == NULL || peer->deferred.answers >= TF_RESULTS_MAX) {
         return false;
     }
-    return find(peer, answers_key(promise)) != NULL ||
-           (promise->value->kind == TF_RESOLUTION_DATA &&
-            peer->deferred.pacer->pace(peer->owner, promise->value->data.len, 0) != TF_PACE_NOW);
+    if (find(peer, answers_key(promise)) != NULL) {
+        return true;
+    }
+    if (promise->value->kind != TF_RESOLUTION_DATA) {
+        return false;
+    }
+    const tf_outgoing answer = {.len = promise->value->data.len, .is_for_program = promise->callee != TF_LOCAL_NONE};
+    return peer->deferred.pacer->pace(peer->owner, answer) != TF_PACE_NOW;
 }
 
 void tf_router_defer_answers(tf_router *r, tf_record *promise)

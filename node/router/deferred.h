@@ -16,9 +16,17 @@ typedef enum tf_pace {
     TF_PACE_BEGUN  /* it waits, and the pacer has reserved its bytes already */
 } tf_pace;
 
+/* A call or an answer that is about to enter a session. */
+typedef struct tf_outgoing {
+    size_t len;       /* of its arguments or data */
+    tf_time deadline; /* 0: none */
+    bool
+        is_for_program; /* it was relayed, has a deadline, or is an object's answer; the hub's own acks are none of these */
+} tf_outgoing;
+
 /* `owner` is that of tf_router_attach. The handlers may use only the functions that take a const tf_deferred. */
 typedef struct tf_pacer {
-    tf_pace (*pace)(void *owner, size_t body_len, tf_time deadline);
+    tf_pace (*pace)(void *owner, tf_outgoing message);
     /* Returns the pacer's state for the message, which is the last of its queue. NULL: no memory. */
     void *(*added)(void *owner, tf_deferred *message);
     /* The message has left its queue: it enters the session, or never will. `next` is the state of its successor, or NULL. */

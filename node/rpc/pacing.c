@@ -111,10 +111,11 @@ static uint64_t count_waiting(const tf_source *source)
 
 /* -- the router's handlers ----------------------------------------------------------------------------------------- */
 
-static tf_pace pace(void *owner, size_t len, tf_time deadline)
+static tf_pace pace(void *owner, tf_outgoing message)
 {
-    tf_small_note_message(owner, len, deadline);
-    return tf_scheduler_waits_for_route(owner, deadline) ? TF_PACE_LATER : tf_scheduler_pace(owner, len);
+    tf_small_note_message(owner, message);
+    return tf_scheduler_waits_for_route(owner, message.deadline) ? TF_PACE_LATER
+                                                                 : tf_scheduler_pace(owner, message.len);
 }
 
 static void *added(void *owner, tf_deferred *message)

@@ -46,16 +46,16 @@ bool tf_small_excludes(const tf_source *source, const tf_conn *conn, size_t len)
 }
 
 /* The acks and credits for a backlog are short too, but would keep the metered uplink busy as long as it lasts. They are
- * sent outside turns and without a deadline. A circuit sends the acks of its inner link once. */
-void tf_small_note_message(tf_conn *conn, size_t len, tf_time deadline)
+ * sent outside turns. A circuit sends the acks of its inner link once. */
+void tf_small_note_message(tf_conn *conn, tf_outgoing message)
 {
     const tf_turn *turn = &conn->scheduler.turn;
     tf_small_output *output = &conn->scheduler.small;
-    bool fits = len <= TF_SMALL_MAX;
-    bool may_be_ack = deadline == 0;
+    bool fits = message.len <= TF_SMALL_MAX;
+    bool may_be_ack = !message.is_for_program;
     if (turn->source != NULL) {
-        count_output(turn->source, conn, len);
-        fits = turn->is_fresh && is_small(turn->source, conn, len);
+        count_output(turn->source, conn, message.len);
+        fits = turn->is_fresh && is_small(turn->source, conn, message.len);
         may_be_ack = turn->source->sends_once;
     }
     output->has_earlier = output->has_earlier || output->is_newest;

@@ -3,6 +3,7 @@
 #ifndef TF_NODE_RPC_SMALL_H
 #define TF_NODE_RPC_SMALL_H
 
+#include "node/router/deferred.h"
 #include "node/rpc/source.h"
 
 #define TF_SMALL_MAX ((size_t)2 * TF_SEGMENT_DATA_MAX)
@@ -19,7 +20,7 @@ bool tf_small_is_heavy(const tf_source *source, const tf_conn *conn);
 bool tf_small_excludes(const tf_source *source, const tf_conn *conn, size_t len);
 
 /* A call or an answer is about to enter the session, in the scheduler's present turn or outside any. */
-void tf_small_note_message(tf_conn *conn, size_t len, tf_time deadline);
+void tf_small_note_message(tf_conn *conn, tf_outgoing message);
 /* It was deferred instead. */
 void tf_small_note_deferred(tf_conn *conn);
 /* It was this source's, although outside a turn. */

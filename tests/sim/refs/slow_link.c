@@ -8,9 +8,9 @@ typedef struct slow_message {
     conn_end *end;
 } slow_message;
 
-static tf_pace pace(void *owner, size_t body_len, tf_time deadline)
+static tf_pace pace(void *owner, tf_outgoing message)
 {
-    (void)body_len, (void)deadline;
+    (void)message;
     world *w = ((conn_end *)owner)->world;
     return w->settle == NULL && world_chance(w, w->plan.large) ? TF_PACE_LATER : TF_PACE_NOW;
 }
