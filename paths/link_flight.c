@@ -141,6 +141,13 @@ void tf_route_flight_join(tf_route_flight *flight, const tf_route_flight *other)
     flight->window = tf_size_max(other->window, (size_t)TF_CWND_INITIAL);
 }
 
+void tf_route_flight_inherit(tf_route_flight *flight, const tf_route_flight *other)
+{
+    const tf_link_lateness lateness = flight->lateness;
+    *flight = *other;
+    flight->lateness = lateness;
+}
+
 void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
 {
     flight->round.span += flight->base;

@@ -77,6 +77,8 @@ typedef struct tf_flight_sample {
 void tf_route_flight_init(tf_route_flight *flight);
 /* Starts from what another route has measured on the same path. */
 void tf_route_flight_join(tf_route_flight *flight, const tf_route_flight *other);
+/* The route replaces that one on the same path, and continues with its estimates. */
+void tf_route_flight_inherit(tf_route_flight *flight, const tf_route_flight *other);
 /* Data is about to be sent and nothing is unconfirmed. After a long pause the path may be a different one. */
 void tf_route_flight_resume(tf_route_flight *flight, tf_time now);
 void tf_route_flight_sent(tf_route_flight *flight, tf_time now, size_t bytes);

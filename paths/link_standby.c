@@ -56,6 +56,19 @@ static void follow_stream(tf_link *link)
     }
 }
 
+/* A stream that takes a backlog over from the datagram route of its uplink continues at that route's rate (scenario
+ * spare-stalls). */
+static void hand_over_window(tf_link *link)
+{
+    tf_route_flight *stream = &link->routes[TF_ROUTE_STREAM].flight;
+    const tf_route_flight *datagram = &link->routes[TF_ROUTE_DATAGRAM].flight;
+    const bool is_handed_over = link->datagram.bulk_flight > 0 && link->stream.bulk_flight == 0 &&
+                                tf_plan_reason(&link->plan, TF_ROUTE_DATAGRAM) == TF_REASON_SHARED;
+    if (is_handed_over && link->stream.shares_until != 0 && stream->window < datagram->window) {
+        tf_route_flight_inherit(stream, datagram);
+    }
+}
+
 static void choose_keepalive(tf_link *link)
 {
     const bool is_short = link->keeps_mapping && !tf_plan_holds(&link->plan, TF_ROUTE_DATAGRAM);
@@ -85,6 +98,7 @@ void tf_link_replan(tf_link *link, tf_time now)
             tf_link_datagram_take_over(leg);
         }
         follow_stream(leg);
+        hand_over_window(leg);
         tf_link_flow_update(leg);
     }
     if (tf_plan_has_backlog(&bond->plan)) {
