@@ -8,6 +8,16 @@ bool tf_link_keeps_bulk_unmetered(const tf_link *link)
     return tf_plan_keeps_bulk_unmetered(&link->bond->plan);
 }
 
+bool tf_link_has_metered_leg(const tf_link *link)
+{
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        if (leg->leg.metered) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool tf_link_uses_metered(const tf_link *link)
 {
     return tf_plan_uses_metered(&link->bond->plan);
