@@ -8,6 +8,11 @@ bool tf_link_keeps_bulk_unmetered(const tf_link *link)
     return tf_plan_keeps_bulk_unmetered(&link->bond->plan);
 }
 
+void tf_link_stream_crawls(tf_link *leg, tf_time until)
+{
+    leg->stream.crawls_until = until;
+}
+
 bool tf_link_has_metered_leg(const tf_link *link)
 {
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {

@@ -7,6 +7,9 @@
 /* True during a short gap in the unmetered leg that has the backlog, and while the metered slot outlasts that gap. The
  * bulk sequence then stays off metered legs. If the gap lasts, they resend what is unacked. */
 bool tf_link_keeps_bulk_unmetered(const tf_link *link);
+/* TCP still delivers, although too slowly for the link's timers. Until then, a metered leg gets only a limited slot in
+ * this one's place, unless there is a max_delay. */
+void tf_link_stream_crawls(tf_link *leg, tf_time until);
 bool tf_link_has_metered_leg(const tf_link *link);
 /* Like tf_link_is_metered, but also while a metered leg carries only small messages. */
 bool tf_link_uses_metered(const tf_link *link);

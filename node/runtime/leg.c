@@ -5,6 +5,7 @@
 #include "node/runtime/connection.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
+#include "paths/link_metered.h"
 
 /* -- bytes on the network ------------------------------------------------------------------------------------------ */
 
@@ -281,6 +282,7 @@ void tf_leg_check_tcp(tf_leg *leg, tf_time now)
     if (!up && tf_stream_has_crawled(leg->stream, &leg->tcp.mark)) {
         leg->tcp.crawled_at = now;
         leg->tcp.crawls_until = now + CRAWL_PAUSE + 2 * rtt;
+        tf_link_stream_crawls(leg->link, leg->tcp.crawls_until);
     }
     if (up || now < leg->tcp.crawls_until) {
         tf_link_stream_shares_path(leg->link, !has_one_path(leg) ? 0 : up ? now + CRAWL_PAUSE : leg->tcp.crawls_until);

@@ -18,8 +18,16 @@ static bool has_flowing_route(const tf_plan_leg *leg)
     return tf_plan_is_flowing(leg, TF_ROUTE_STREAM) || tf_plan_is_flowing(leg, TF_ROUTE_DATAGRAM);
 }
 
+bool tf_plan_keeps_backlog(const tf_plan_leg *leg)
+{
+    return tf_plan_crawls(leg) && leg->plan->reserves_main;
+}
+
 bool tf_plan_is_last(const tf_plan_leg *leg)
 {
+    if (tf_plan_keeps_backlog(leg)) {
+        return true;
+    }
     if (leg->over_metered && tf_plan_is_flowing(leg, TF_ROUTE_STREAM) && leg->routes[TF_ROUTE_DATAGRAM].reachable) {
         return false; /* the direct route is on another uplink than the circuit (scenario member-pause) */
     }

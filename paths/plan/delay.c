@@ -51,6 +51,13 @@ tf_time tf_plan_delay(const tf_plan_leg *leg, tf_route route)
     return tf_time_max(own, tf_time_min(measured_delay(leg, other), waited));
 }
 
+bool tf_plan_crawls(const tf_plan_leg *leg)
+{
+    const tf_link_config *config = leg->plan->config;
+    return leg->plan->now < leg->stream->crawls_until && tf_plan_is_compared(leg) && config->max_delay == 0 &&
+           config->bulk;
+}
+
 bool tf_plan_is_loaded(const tf_plan_leg *leg)
 {
     const tf_plan *plan = leg->plan;
