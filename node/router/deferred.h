@@ -20,8 +20,8 @@ typedef enum tf_pace {
 typedef struct tf_outgoing {
     size_t len;       /* of its arguments or data */
     tf_time deadline; /* 0: none */
-    bool
-        is_for_program; /* it was relayed, has a deadline, or is an object's answer; the hub's own acks are none of these */
+    /* It was relayed, has a deadline, or is an object's answer. The hub's own acks are none of these. */
+    bool is_for_program;
 } tf_outgoing;
 
 /* `owner` is that of tf_router_attach. The handlers may use only the functions that take a const tf_deferred. */
