@@ -138,12 +138,15 @@ def client(routes):
     routes.start_pub(routes.uri("@" + B))
 
 
+def run_python(machine, source, uri, **more):
+    settings = [f"{name}={value}" for name, value in python_package.environment().items()]
+    return machine.run("env", *settings, sys.executable, "-c", source, uri, **more)
+
+
 def library(routes):
     routes.open_internet()
     start_receiver(routes)
-    settings = [f"{name}={value}" for name, value in python_package.environment().items()]
-    routes.pub = routes.a.run("env", *settings, sys.executable, "-c", PUBLISHER, routes.uri("@" + B),
-                              stdin=subprocess.PIPE)
+    routes.pub = run_python(routes.a, PUBLISHER, routes.uri("@" + B), stdin=subprocess.PIPE)
 
 
 def client_without_wifi(routes):

@@ -69,6 +69,11 @@ ALARMS = 100, 300, 0.05  # like SMALL
 CRAWL_KBITS = 30  # half of what they need, so acks keep coming
 RELIEF = 0.5  # of their bytes; a helper rests whenever the slow way has caught up
 FAILOVER_MAX = 2.0  # seconds; without a failover, the last of these messages would wait longer
+DOWNLOADER = """import sys, twofold
+with twofold.connect(sys.argv[1]) as relay, relay.serve("echo", lambda method, body: body):
+    for message in relay.subscribe("map", start="first"):
+        print(message.seq, flush=True)"""
+CALLS = 30, 600  # count, bytes
 
 
 def each(first, second):
@@ -150,6 +155,23 @@ def check_failover(world, is_cut, row, failing, other):
         shares = routes.shares(ALARMS[0] * ALARMS[1], lambda: delays.extend(routes.send(*ALARMS)))
         lib.check_unless_paused(shares[other] >= (WHOLE if is_cut else RELIEF), STALL, shares)
         lib.check_time(max(delays) < FAILOVER_MAX, delays)
+
+
+def test_answers_leave_a_slow_wifi_beside_a_download(world):
+    """Unlike the download's own acks, which are just as short."""
+    count, size = CALLS
+    with route_site.open_routes(world, route_site.client, METERED) as routes:
+        routes.b.publish("map", *(line.decode() for line in lib.numbered_lines(5000, 4000)))
+        downloader = route_site.run_python(routes.a, DOWNLOADER, routes.uri("@" + route_site.B))
+        downloader.out.wait_lines(300)
+        routes.wifi.set("delay 900")
+
+        def call():
+            for _ in range(count):
+                routes.b.client("call", "echo", "echo", "x" * size).ends(lib.OK)
+
+        shares = routes.shares(count * size, call)
+        lib.check_unless_paused(shares["LTE"] >= WHOLE, STALL, shares)
 
 
 def add_test(name, check, *arguments):
