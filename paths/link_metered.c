@@ -10,7 +10,7 @@ bool tf_link_keeps_bulk_unmetered(const tf_link *link)
 
 void tf_link_stream_crawls(tf_link *leg, tf_time until)
 {
-    leg->stream.crawls_until = until;
+    leg->routes[TF_ROUTE_STREAM].crawls_until = until;
 }
 
 bool tf_link_has_metered_leg(const tf_link *link)

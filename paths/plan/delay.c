@@ -2,6 +2,8 @@
  * seconds on a slow path, so this also counts the time for which data has waited. It keeps no state. */
 #include "paths/plan/private.h"
 
+#define DRAIN_MAX (30 * TF_SECOND)  /* for 60 kB at 16 kbit/s; the uplink may also have failed in one direction */
+#define SILENCE_MAX (3 * TF_SECOND) /* the peer probes a route that is down more often */
 #define SMALL_SEGMENT (TF_SEGMENT_DATA_MAX / 3) /* a backlog fills its segments */
 
 static tf_time stream_age(const tf_plan_leg *leg)
@@ -51,11 +53,23 @@ tf_time tf_plan_delay(const tf_plan_leg *leg, tf_route route)
     return tf_time_max(own, tf_time_min(measured_delay(leg, other), waited));
 }
 
-bool tf_plan_crawls(const tf_plan_leg *leg)
+/* Repeats and probes can fill the queue, so that TCP pauses for a long time. The peer's packets then show that the uplink
+ * is still there (scenario default-crawling-download). */
+tf_time tf_plan_crawls_until(const tf_plan_leg *leg)
 {
     const tf_link_config *config = leg->plan->config;
-    return leg->plan->now < leg->stream->crawls_until && tf_plan_is_compared(leg) && config->max_delay == 0 &&
-           config->bulk;
+    const tf_time until = leg->routes[TF_ROUTE_STREAM].crawls_until;
+    if (until == 0 || !tf_plan_is_compared(leg) || config->max_delay != 0 || !config->bulk) {
+        return 0;
+    }
+    const tf_time heard_at =
+        tf_time_max(leg->routes[TF_ROUTE_STREAM].heard_at, leg->routes[TF_ROUTE_DATAGRAM].heard_at);
+    return tf_time_max(until, tf_time_min(until + DRAIN_MAX, heard_at + SILENCE_MAX));
+}
+
+bool tf_plan_crawls(const tf_plan_leg *leg)
+{
+    return leg->plan->now < tf_plan_crawls_until(leg);
 }
 
 bool tf_plan_is_loaded(const tf_plan_leg *leg)

@@ -150,7 +150,7 @@ tf_sim_case(sim_scenarios python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.p
 set_tests_properties(sim_scenarios PROPERTIES LABELS scenarios TIMEOUT 1800)
 # No other short test measures what takes a metered uplink.
 tf_sim_case(sim_scenarios_metered python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.py $<TARGET_FILE:sim_scenario>
-            flow-metered-gaps default-crawl default-unmetered)
+            flow-metered-gaps default-crawl default-crawling-download default-unmetered)
 tf_sim_case(sim_scenarios_uplinks python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.py $<TARGET_FILE:sim_scenario>
             copy-direct copy-last-down group-backlog flow-bond-uneven)
 tf_program(sim_narrow SOURCES narrow/cases.c narrow/sim_narrow.c LINK tf_sim_narrow)
