@@ -17,6 +17,7 @@ typedef struct tf_scheduler {
     tf_list held;
     tf_transfers transfers;
     tf_small_output small;
+    tf_time heavy_circuit_until;       /* the latest heavy_until of its circuits */
     tf_list pool_queues[TF_ALL_POOLS]; /* sources that wait for a reservation */
     size_t lacking_room;               /* sources that this run has found so */
     size_t pool_waiters;               /* in all of those */

@@ -16,7 +16,7 @@ bool tf_small_is_heavy(const tf_source *source, const tf_conn *conn)
 
 /* Video, a backlog in a circuit, and one with a small window all look fresh, so only their rate shows them (scenario
  * default-frames). A slow route hides that rate, so large messages then prolong the verdict. */
-static void count_output(tf_source *source, const tf_conn *conn, size_t len)
+static void count_output(tf_source *source, tf_conn *conn, size_t len)
 {
     const tf_time now = conn->rpc->now;
     const tf_time until = tf_time_max(source->loaded_until, now) + len * TF_SECOND / LIGHT_RATE;
@@ -24,6 +24,17 @@ static void count_output(tf_source *source, const tf_conn *conn, size_t len)
     source->loaded_until = tf_time_min(until, now + LIGHT_BURST);
     if (until > now + LIGHT_BURST || continues) {
         source->heavy_until = now + HEAVY_SPAN;
+        if (source->is_prompt) {
+            conn->scheduler.heavy_circuit_until = source->heavy_until;
+        }
+    }
+}
+
+/* A session replaces a circuit that is too slow, and continues its backlog there (scenario default-relayed-backlog). */
+void tf_small_note_circuit(const tf_conn *conn, tf_source *source)
+{
+    if (tf_link_reserves_main(conn->link)) {
+        source->heavy_until = conn->scheduler.heavy_circuit_until;
     }
 }
 

@@ -16,6 +16,8 @@ typedef struct tf_small_output {
 
 /* The source has recently sent at the rate of a backlog or of video. */
 bool tf_small_is_heavy(const tf_source *source, const tf_conn *conn);
+/* The source has turned out to be a new circuit. */
+void tf_small_note_circuit(const tf_conn *conn, tf_source *source);
 /* The link reserves its main sequence, and a message of that size from this source does not belong there. */
 bool tf_small_excludes(const tf_source *source, const tf_conn *conn, size_t len);
 
