@@ -3,9 +3,20 @@
 #include "paths/link_private.h"
 #include "paths/plan/budget.h"
 
+#define LATE (500 * TF_MS) /* leaves a second until the route is overdue */
+
 bool tf_link_keeps_bulk_unmetered(const tf_link *link)
 {
     return tf_plan_keeps_bulk_unmetered(&link->bond->plan);
+}
+
+tf_time tf_link_stream_late_at(const tf_link *leg)
+{
+    const tf_link_route *stream = &leg->routes[TF_ROUTE_STREAM];
+    if (stream->verdict != TF_VERDICT_UP || !stream->outstanding || leg->leg.metered || !tf_link_has_metered_leg(leg)) {
+        return TF_NEVER;
+    }
+    return stream->progress_at + LATE + 2 * stream->rtt.least;
 }
 
 void tf_link_stream_crawls(tf_link *leg, tf_time until)

@@ -7,6 +7,9 @@
 /* True during a short gap in the unmetered leg that has the backlog, and while the metered slot outlasts that gap. The
  * bulk sequence then stays off metered legs. If the gap lasts, they resend what is unacked. */
 bool tf_link_keeps_bulk_unmetered(const tf_link *link);
+/* A long round trip keeps a stream up for many seconds, but a metered leg takes over sooner (scenario default-second-fall).
+ * So TCP must be watched from this time on. TF_NEVER: there is no need. */
+tf_time tf_link_stream_late_at(const tf_link *leg);
 /* TCP still delivers, although too slowly for the link's timers. Until then, a metered leg gets only a limited slot in
  * this one's place, unless there is a max_delay. */
 void tf_link_stream_crawls(tf_link *leg, tf_time until);

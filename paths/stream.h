@@ -210,6 +210,7 @@ void tf_stream_set_timeout(tf_stream *stream, tf_time timeout);
 typedef struct tf_stream_mark {
     uint64_t written;
     uint64_t acked;
+    uint64_t delivered; /* segments, also those that have arrived behind a lost one */
     uint64_t received;
     uint64_t records;
 } tf_stream_mark;

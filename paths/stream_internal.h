@@ -180,4 +180,7 @@ void tf_stream_dial_stop(tf_stream *stream);
 /* Goes on with the handshake of an accepted socket. */
 void tf_stream_shake(tf_stream *stream);
 
+/* The segments that the peer has acked, in order or selectively. 0: unknown. */
+uint32_t tf_stream_delivered_segments(const tf_stream *stream);
+
 #endif

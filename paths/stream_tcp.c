@@ -42,9 +42,10 @@ bool tf_stream_has_crawled(const tf_stream *stream, tf_stream_mark *mark)
     tf_stream_mark before = *mark;
     *mark = (tf_stream_mark){.written = BIO_number_written(socket),
                              .acked = BIO_number_written(socket) - (uint64_t)queued,
+                             .delivered = tf_stream_delivered_segments(stream),
                              .received = BIO_number_read(socket),
                              .records = stream->stats.read_records};
-    bool sending = mark->acked > before.acked && mark->acked < before.written;
+    bool sending = (mark->acked > before.acked || mark->delivered > before.delivered) && mark->acked < before.written;
     bool receiving = mark->received > before.received && mark->records == before.records;
     return before.written != 0 && (sending || receiving);
 }

@@ -270,16 +270,17 @@ static bool has_one_path(const tf_leg *leg)
 void tf_leg_check_tcp(tf_leg *leg, tf_time now)
 {
     bool up = tf_link_verdict(leg->link, TF_ROUTE_STREAM) == TF_VERDICT_UP;
-    if (up || leg->tcp.checked_at == 0) {
+    const bool is_prompt = up && now < tf_link_stream_late_at(leg->link);
+    if (is_prompt || leg->tcp.checked_at == 0) {
         leg->tcp.mark = (tf_stream_mark){0};
     }
-    if (leg->stream == NULL || now < leg->tcp.checked_at + (up ? CHECK_WHILE_UP : CHECK_OTHERWISE)) {
+    if (leg->stream == NULL || now < leg->tcp.checked_at + (is_prompt ? CHECK_WHILE_UP : CHECK_OTHERWISE)) {
         return;
     }
-    /* While the stream is up, the link's own estimate will do, and costs no system call. */
-    tf_time rtt = up && leg->tcp.checked_at != 0 ? 0 : tf_stream_rtt(leg->stream);
+    /* While the stream is prompt, the link's own estimate will do, and costs no system call. */
+    tf_time rtt = is_prompt && leg->tcp.checked_at != 0 ? 0 : tf_stream_rtt(leg->stream);
     leg->tcp.checked_at = now;
-    if (!up && tf_stream_has_crawled(leg->stream, &leg->tcp.mark)) {
+    if (!is_prompt && tf_stream_has_crawled(leg->stream, &leg->tcp.mark)) {
         leg->tcp.crawled_at = now;
         leg->tcp.crawls_until = now + CRAWL_PAUSE + 2 * rtt;
         tf_link_stream_crawls(leg->link, leg->tcp.crawls_until);
@@ -290,6 +291,12 @@ void tf_leg_check_tcp(tf_leg *leg, tf_time now)
     tf_time session_timeout = leg->connection->node->limits.session_timeout;
     tf_stream_set_timeout(leg->stream,
                           tf_dial_user_timeout(leg->link, rtt, session_timeout, tf_leg_is_crawling(leg, now)));
+}
+
+tf_time tf_leg_tcp_deadline(const tf_leg *leg)
+{
+    const tf_time late_at = leg->stream != NULL ? tf_link_stream_late_at(leg->link) : TF_NEVER;
+    return tf_time_max(late_at, leg->tcp.checked_at + CHECK_OTHERWISE);
 }
 
 bool tf_leg_is_crawling(const tf_leg *leg, tf_time now)

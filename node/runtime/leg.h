@@ -74,6 +74,8 @@ void tf_leg_close_stream(tf_leg *leg);
 void tf_leg_linger(tf_leg *leg);
 /* Updates the stream's TCP timers and samples its progress. Cheap if called often. */
 void tf_leg_check_tcp(tf_leg *leg, tf_time now);
+/* When the next sample is due. The acks of TCP cause no event. */
+tf_time tf_leg_tcp_deadline(const tf_leg *leg);
 /* True while the stream is too slow to answer probes in time, but TCP makes progress. */
 bool tf_leg_is_crawling(const tf_leg *leg, tf_time now);
 /* Its circuit is no longer authorized. Closes the session, direct route included, unless another leg has a stream. */

@@ -1,4 +1,6 @@
 /* Streams over loopback: bytes, back-pressure, endings, memory. */
+#include <linux/tcp.h>
+
 #include "paths/stream_internal.h"
 #include "tests/unit/stream_ends.h"
 
@@ -169,6 +171,39 @@ START_TEST(stream_close_delivers_the_last_bytes)
     ck_assert_int_eq(dialler.end.reason, TF_STREAM_CLOSED);
     ck_assert_int_eq(acceptor.end.reason, TF_STREAM_CLOSED);
     ck_assert_uint_eq(acceptor.received, 10000);
+    tear_down();
+}
+END_TEST
+
+static struct tcp_info reported;
+
+static int report_tcp_info(int fd, int level, int option, void *value, socklen_t *len)
+{
+    (void)fd, (void)level, (void)option;
+    memcpy(value, &reported, *len);
+    return 0;
+}
+
+static int report_lost_segment(int fd)
+{
+    (void)fd;
+    return 100;
+}
+
+START_TEST(stream_crawls_while_segments_arrive_behind_a_lost_one)
+{
+    set_up();
+    connect_both();
+    tf_system lossy = tf_real_system;
+    lossy.getsockopt = report_tcp_info;
+    lossy.unacked = report_lost_segment;
+    tf_os = &lossy;
+    tf_stream_mark mark = {0};
+    ck_assert(!tf_stream_has_crawled(dialler.stream, &mark));
+    reported.tcpi_delivered++;
+    ck_assert(tf_stream_has_crawled(dialler.stream, &mark));
+    ck_assert(!tf_stream_has_crawled(dialler.stream, &mark));
+    tf_os = &tf_real_system;
     tear_down();
 }
 END_TEST
@@ -399,6 +434,7 @@ int main(void)
                                   stream_without_waiting_bytes_holds_no_buffer,
                                   stream_owner_that_takes_nothing_stops_the_sender,
                                   stream_close_delivers_the_last_bytes,
+                                  stream_crawls_while_segments_arrive_behind_a_lost_one,
                                   stream_close_delivers_the_last_word,
                                   stream_close_of_a_full_one_delivers_the_last_word,
                                   stream_close_that_is_cut_short_says_what_the_socket_takes,
