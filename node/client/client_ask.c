@@ -35,6 +35,7 @@ static bool is_valid(const tf_ask *ask)
 {
     switch (ask->kind) {
     case TF_ASK_CHANNELS:
+        return ask->pattern.len == 0 || tf_pattern_is_valid(ask->pattern);
     case TF_ASK_INFO:
     case TF_ASK_REFS:
     case TF_ASK_FORGET_KEYS:
@@ -60,7 +61,7 @@ static void write_args(tf_writer *w, const tf_ask *ask)
 {
     switch (ask->kind) {
     case TF_ASK_CHANNELS:
-        tf_args_channels_write(w, &(tf_args_channels){.after = ask->from, .limit = ask->to});
+        tf_args_channels_write(w, &(tf_args_channels){.after = ask->from, .limit = ask->to, .pattern = ask->pattern});
         return;
     case TF_ASK_INFO:
     case TF_ASK_DELETE:

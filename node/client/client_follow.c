@@ -123,6 +123,16 @@ void tf_client_follow_set_cookie(tf_sub *sub, uint64_t cookie)
     sub->cookie = cookie;
 }
 
+void tf_client_follow_set_window(tf_sub *sub, uint64_t window)
+{
+    sub->window = window;
+    for (tf_list_node *node = sub->channels.head.next; node != &sub->channels.head; node = node->next) {
+        if (tf_client_sub_wants_more(channel_at(node))) {
+            tf_client_activate(channel_at(node));
+        }
+    }
+}
+
 void tf_client_follow_set_alert(tf_sub *sub, bool *alert)
 {
     sub->alert = alert;

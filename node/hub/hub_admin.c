@@ -1,4 +1,5 @@
 /* What there is, and what is kept of it: channels, info, gaps, keys. Answers are bounded, and lists go on in the next. */
+#include "node/base/pattern.h"
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
@@ -6,7 +7,7 @@
 #include "node/hub/readers.h"
 
 #define HOLES_MAX 64u /* of one answer */
-#define LOOKS_MAX 1024u /* at channels that are not listed, for one answer */
+#define LOOKS_MAX 4096u /* at channels that are not listed, for one answer */
 
 tf_hub_list tf_hub_list_begin(const tf_port_call *call)
 {
@@ -58,6 +59,12 @@ tf_channel_state tf_hub_state_of(const tf_store_channel *stored)
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
 
+static bool next_candidate(const tf_store *store, tf_slice pattern, uint64_t *position, tf_store_channel *out)
+{
+    return pattern.len > 0 ? tf_store_next_candidate(store, pattern, position, out)
+                           : store->table->channel_next(store->ctx, position, out);
+}
+
 static tf_err list_channels(const tf_port_call *call, tf_hub_request *request)
 {
     uint8_t bytes[TF_HUB_LIST_HEAD];
@@ -72,8 +79,9 @@ static tf_err list_channels(const tf_port_call *call, tf_hub_request *request)
     tf_hub_list items = tf_hub_list_begin(call);
     uint64_t position = args.after;
     size_t looks = 0;
-    while (hub->has_store && hub->store.table->channel_next(hub->store.ctx, &position, &stored)) {
-        bool listed = tf_hub_may_by_name(call->port, stored.name, TF_RIGHT_READ | TF_RIGHT_WRITE);
+    while (hub->has_store && next_candidate(&hub->store, args.pattern, &position, &stored)) {
+        bool listed = (args.pattern.len == 0 || tf_pattern_matches(args.pattern, stored.name)) &&
+                      tf_hub_may_by_name(call->port, stored.name, TF_RIGHT_READ | TF_RIGHT_WRITE);
         if (!listed && ++looks < LOOKS_MAX) {
             args.after = position;
             continue;
@@ -87,7 +95,9 @@ static tf_err list_channels(const tf_port_call *call, tf_hub_request *request)
         items.count++;
         args.after = position; /* of the last one that is listed */
     }
-    if (items.count == 0 && request->listing.after == 0) {
+    if (items.count == 0 && request->listing.after == 0 && args.pattern.len > 0) {
+        tf_hub_report_unreadable(call->port, args.pattern);
+    } else if (items.count == 0 && request->listing.after == 0) {
         tf_hub_report_empty_list(call->port);
     }
     tf_wr_init(&head, bytes, sizeof(bytes));

@@ -143,7 +143,7 @@ static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_subscripti
                                  const tf_stored *stored)
 {
     tf_hub_activity(subscription->outlet.channel, stored, delivery->id, &delivery->activity);
-    /* Of the peers, only a mirror asks for expired messages. It stores the same bytes as its home. */
+    /* A mirror stores the same bytes as its home. `cat`, which also asks for expired messages, unwraps them itself. */
     if (subscription->with_expired && tf_copy_id_matches(stored->client_id)) {
         delivery->activity.meta = stored->meta;
     }

@@ -105,7 +105,7 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
     }
     size_t size = sizeof(queued) + send->client_id.len + send->body.len + send->meta.len +
                   request->subscribe.durable.len + request->open.channel.len + request->watch.pattern.len +
-                  request->watch.durable.len;
+                  request->watch.durable.len + request->listing.pattern.len;
     queued *entry = tf_alloc(hub->config.mem, size);
     if (entry == NULL) {
         return TF_ERR_NOMEM;
@@ -123,6 +123,7 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
     entry->request.open.channel = tf_keep(&at, request->open.channel);
     entry->request.watch.pattern = tf_keep(&at, request->watch.pattern);
     entry->request.watch.durable = tf_keep(&at, request->watch.durable);
+    entry->request.listing.pattern = tf_keep(&at, request->listing.pattern);
     tf_list_append(&port->queue->entries, &entry->in_port);
     if (call->channel != NULL) {
         call->channel->uses++;

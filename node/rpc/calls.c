@@ -3,6 +3,7 @@
 #include <xxhash.h>
 
 #include "node/base/name.h"
+#include "node/base/pattern.h"
 #include "node/rpc/calls_map.h"
 
 tf_err tf_args_open_read(tf_slice in, tf_args_open *out)
@@ -33,57 +34,65 @@ void tf_args_open_write(tf_writer *w, const tf_args_open *args)
     }
 }
 
-/* A page of a list: after, limit. */
+/* A page of a list. */
 typedef struct page_map {
     uint64_t after;
     uint64_t limit;
+    tf_slice pattern;
 } page_map;
 
-static tf_err read_page(tf_slice in, page_map *out)
+static const tf_field page_fields[] = {{NAME("after"), UINT, true, offsetof(page_map, after)},
+                                       {NAME("limit"), UINT, true, offsetof(page_map, limit)},
+                                       {NAME("pattern"), STR, true, offsetof(page_map, pattern)}};
+
+static tf_err read_page(tf_slice in, bool takes_pattern, page_map *out)
 {
-    static const tf_field fields[] = {{NAME("after"), UINT, true, offsetof(page_map, after)},
-                                      {NAME("limit"), UINT, true, offsetof(page_map, limit)}};
     unsigned present = 0;
     *out = (page_map){.after = 0};
-    tf_err err = tf_calls_read_map(in, FIELDS(fields), STRICT, out, &present);
-    return err == TF_OK && (present & 2u) != 0 && out->limit == 0 ? TF_ERR_PEER_SYNTAX : err;
+    tf_err err = tf_calls_read_map(in, page_fields, takes_pattern ? 3 : 2, STRICT, out, &present);
+    const bool is_invalid =
+        ((present & 2u) != 0 && out->limit == 0) || ((present & 4u) != 0 && !tf_pattern_is_valid(out->pattern));
+    return err == TF_OK && is_invalid ? TF_ERR_PEER_SYNTAX : err;
 }
 
 static void write_page(tf_writer *w, page_map page)
 {
-    tf_mp_wr_map(w, (page.after != 0 ? 1u : 0u) + (page.limit != 0 ? 1u : 0u));
+    tf_mp_wr_map(w, (page.after != 0 ? 1u : 0u) + (page.limit != 0 ? 1u : 0u) + (page.pattern.len > 0 ? 1u : 0u));
     if (page.after != 0) {
         tf_calls_write_uint(w, LIT("after"), page.after);
     }
     if (page.limit != 0) {
         tf_calls_write_uint(w, LIT("limit"), page.limit);
     }
+    if (page.pattern.len > 0) {
+        tf_calls_write_str(w, LIT("pattern"), page.pattern);
+    }
 }
 
 tf_err tf_args_channels_read(tf_slice in, tf_args_channels *out)
 {
     page_map page;
-    tf_err err = read_page(in, &page);
-    *out = (tf_args_channels){page.after, page.limit};
+    tf_err err = read_page(in, true, &page);
+    *out = (tf_args_channels){page.after, page.limit, page.pattern};
     return err;
 }
 
 void tf_args_channels_write(tf_writer *w, const tf_args_channels *args)
 {
-    write_page(w, (page_map){args->after, args->limit});
+    write_page(w, (page_map){args->after, args->limit, args->pattern});
 }
 
 tf_err tf_args_refs_read(tf_slice in, tf_args_refs *out)
 {
     page_map page;
-    tf_err err = read_page(in, &page);
+    tf_err err = read_page(in, false, &page);
     *out = (tf_args_refs){page.after, page.limit};
     return err;
 }
 
 void tf_args_refs_write(tf_writer *w, const tf_args_refs *args)
 {
-    write_page(w, (page_map){args->after, args->limit});
+    write_page(w, (page_map){.after = args->after, .limit = args->limit});
 }
 
 tf_err tf_args_name_read(tf_slice in, tf_args_name *out)

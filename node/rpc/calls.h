@@ -24,8 +24,9 @@ typedef struct tf_args_open {
 
 /* Of the root: a page of what it stores. */
 typedef struct tf_args_channels {
-    uint64_t after; /* where the page before ended; 0: from the beginning */
-    uint64_t limit; /* channels; 0: as many as fit */
+    uint64_t after;   /* where the page before ended; 0: from the beginning */
+    uint64_t limit;   /* channels; 0: as many as fit */
+    tf_slice pattern; /* empty: all */
 } tf_args_channels;
 
 /* Of the root: `publish` (with the object as its ref; without one the name is withdrawn), `lookup`. */

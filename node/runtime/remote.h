@@ -12,6 +12,7 @@ typedef struct tf_sub_options {
     bool no_echo;       /* skip every message that was sent with this node's key */
     bool existing_only; /* do not create a missing channel; the subscription is refused */
     bool awaits;        /* a missing channel is not refused, but delivered once it exists */
+    bool with_expired;  /* expired messages are delivered too */
     uint64_t cookie;    /* returned in its events */
     tf_pattern_share share;
     bool has_full_windows; /* for large messages on many channels; the program must then take its events promptly */
@@ -30,7 +31,11 @@ TF_MUST_CHECK tf_err tf_peer_subscribe_share(tf_peer *peer, tf_slice pattern, tf
 /* Subscribes to a channel, or to a pattern if `channels` contains * or ?. Subscriptions may overlap. Their events have
  * `cookie` and `name` set instead of `channel`. options may be NULL. TF_ERR_LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_sub_new(tf_peer *peer, tf_slice channels, const tf_sub_options *options, tf_sub **out);
+/* Limits how far the peer sends ahead of the events that were pulled, in bytes of credit. Use at least 4. */
+void tf_sub_set_window(tf_sub *sub, uint64_t window);
 
+/* tf_peer_ask_channels for those that match a pattern, or for all if it is empty. */
+TF_MUST_CHECK tf_err tf_peer_ask_matches(tf_peer *peer, tf_slice pattern, uint64_t after, uint64_t cookie);
 /* Deletes this node's cursors of that name, of the pattern and of its channels. The answer is TF_ASKED_FORGET. */
 TF_MUST_CHECK tf_err tf_peer_ask_forget_pattern(tf_peer *peer, tf_slice pattern, tf_slice name);
 /* Deletes a channel, if it exists, and has its pushes start again. The answer is TF_ASKED_DELETE. */

@@ -152,7 +152,7 @@ static void write_arguments(tf_writer *w, size_t index)
     case 3: tf_args_read_write(w, &(tf_args_read){1, 1}); break;
     case 4: tf_args_more_write(w, &(tf_args_more){1}); break;
     case 5: tf_args_none_write(w); break;
-    case 6: tf_args_channels_write(w, &(tf_args_channels){1, 2}); break;
+    case 6: tf_args_channels_write(w, &(tf_args_channels){1, 2, tf_slice_str("a/*")}); break;
     case 7: tf_args_confirm_write(w, &(tf_args_confirm){1, 2}); break;
     case 8: tf_args_trim_write(w, &(tf_args_trim){1}); break;
     case 9: tf_args_gaps_write(w, &(tf_args_gaps){2}); break;

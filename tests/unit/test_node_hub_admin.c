@@ -75,6 +75,11 @@ START_TEST(admin_channels_are_listed_in_pages)
     ck_assert_uint_eq(seen, 7);
     ck_assert_uint_eq(page(&s, &(tf_args_channels){.after = 8}, 0, &next), 0);
     ck_assert_uint_eq(next, 0);
+    ck_assert_uint_eq(page(&s, &(tf_args_channels){.pattern = tf_slice_str("name-*")}, 0, &next), 7);
+    ck_assert_uint_eq(page(&s, &(tf_args_channels){.pattern = tf_slice_str("*-4")}, 4, &next), 1);
+    ck_assert_uint_eq(page(&s, &(tf_args_channels){.pattern = tf_slice_str("name-5")}, 5, &next), 1);
+    ck_assert_uint_eq(page(&s, &(tf_args_channels){.pattern = tf_slice_str("other/*")}, 0, &next), 0);
+    ck_assert_uint_eq(next, 0);
     end(&s);
 }
 END_TEST
