@@ -2,15 +2,19 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <xxhash.h>
 
 #include "node/api/error.h"
 #include "node/api/event.h"
 #include "node/api/text_calls.h"
+#include "node/base/chain.h"
 #include "node/runtime/remote.h"
+#include "node/sys/edge_mem.h"
 
 /* A channel of a subscription that has something to confirm or to report. */
 typedef struct mark {
-    struct mark *next;
+    tf_list_node in_sub;
+    tf_chain same_hash;
     char channel[TF_CHANNEL_NAME_MAX + 1];
     uint64_t seq;                       /* 0: nothing to confirm */
     char code[TF_REFUSAL_CODE_MAX + 1]; /* of a refusal; "": none */
@@ -22,7 +26,8 @@ typedef struct tf_inbox_sub {
     tf_sub *handle;
     uint64_t cookie;
     bool is_durable;
-    mark *marks;
+    tf_list marks;
+    tf_map marks_by_name;
     char name[TF_CHANNEL_NAME_MAX + 1];
 } subscription;
 
@@ -49,31 +54,44 @@ static subscription *find_cookie(const tf_inbox *inbox, uint64_t cookie)
     return sub;
 }
 
-static mark **find_mark(subscription *sub, tf_slice channel)
+static uint64_t hash_of(const subscription *sub, tf_slice channel)
 {
-    mark **at = &sub->marks;
-    while (*at != NULL && !tf_slice_eq(tf_slice_str((*at)->channel), channel)) {
-        at = &(*at)->next;
+    return XXH3_64bits_withSeed(channel.data, channel.len, sub->marks_by_name.hash_key);
+}
+
+static mark *find_mark(const subscription *sub, tf_slice channel)
+{
+    for (tf_chain *at = tf_chain_first(&sub->marks_by_name, hash_of(sub, channel)); at != NULL; at = at->next) {
+        mark *m = TF_CONTAINER(at, mark, same_hash);
+        if (tf_slice_eq(tf_slice_str(m->channel), channel)) {
+            return m;
+        }
     }
-    return at;
+    return NULL;
 }
 
 /* NULL: no memory. */
 static mark *get_mark(subscription *sub, tf_slice channel)
 {
-    mark **at = find_mark(sub, channel);
-    if (*at == NULL && (*at = calloc(1, sizeof(**at))) != NULL) {
-        copy_text((*at)->channel, sizeof((*at)->channel), channel);
+    mark *m = find_mark(sub, channel);
+    if (m != NULL || (m = calloc(1, sizeof(*m))) == NULL) {
+        return m;
     }
-    return *at;
+    copy_text(m->channel, sizeof(m->channel), channel);
+    if (tf_chain_add(&sub->marks_by_name, hash_of(sub, tf_slice_str(m->channel)), &m->same_hash) != TF_OK) {
+        free(m);
+        return NULL;
+    }
+    tf_list_append(&sub->marks, &m->in_sub);
+    return m;
 }
 
-static void remove_mark(tf_inbox *inbox, mark **at)
+static void remove_mark(tf_inbox *inbox, subscription *sub, mark *gone)
 {
-    mark *gone = *at;
     if (gone != NULL) {
         inbox->refusals -= gone->code[0] != '\0' ? 1 : 0;
-        *at = gone->next;
+        tf_chain_remove(&sub->marks_by_name, hash_of(sub, tf_slice_str(gone->channel)), &gone->same_hash);
+        tf_list_remove(&gone->in_sub);
         free(gone);
     }
 }
@@ -97,6 +115,8 @@ tf_err tf_inbox_add(tf_inbox *inbox, tf_peer *peer, const char *name, tf_options
         sub->is_durable = sub->is_durable || strcmp(options[0], "durable") == 0;
     }
     sub->cookie = cookie;
+    tf_list_init(&sub->marks);
+    tf_map_init(&sub->marks_by_name, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
     copy_text(sub->name, sizeof(sub->name), tf_slice_str(name));
     tf_sub_pause(sub->handle, true);
     *at = sub;
@@ -107,9 +127,10 @@ static void remove_sub(tf_inbox *inbox, subscription **at)
 {
     subscription *sub = *at;
     TF_ASSERT(sub != NULL);
-    while (sub->marks != NULL) {
-        remove_mark(inbox, &sub->marks);
+    TF_LIST_FOR_EACH (node, &sub->marks) {
+        remove_mark(inbox, sub, TF_CONTAINER(node, mark, in_sub));
     }
+    tf_map_clear(&sub->marks_by_name);
     *at = sub->next;
     tf_sub_free(sub->handle);
     free(sub);
@@ -154,7 +175,8 @@ void tf_inbox_refuse(tf_inbox *inbox, const tf_node_event *event)
 bool tf_inbox_take_refusal(tf_inbox *inbox, tf_event *out)
 {
     for (subscription *sub = inbox->subs; inbox->refusals > 0 && sub != NULL; sub = sub->next) {
-        for (const mark *m = sub->marks; m != NULL; m = m->next) {
+        TF_LIST_FOR_EACH (node, &sub->marks) {
+            const mark *m = TF_CONTAINER(node, mark, in_sub);
             if (m->code[0] != '\0') {
                 tf_fields_set(out, &(tf_node_event){.type = TF_EVENT_ENDED,
                                                     .cookie = sub->cookie,
@@ -179,7 +201,7 @@ tf_err tf_inbox_deliver(tf_inbox *inbox, const tf_event *event)
     if (type == TF_EVENT_ENDED && tf_slice_eq(channel, tf_slice_str(sub->name))) {
         remove_sub(inbox, find_name(inbox, sub->name));
     } else if (type == TF_EVENT_ENDED) {
-        remove_mark(inbox, find_mark(sub, channel));
+        remove_mark(inbox, sub, find_mark(sub, channel));
     } else if (sub->is_durable) {
         mark *m = get_mark(sub, channel);
         if (m == NULL) {
@@ -192,14 +214,12 @@ tf_err tf_inbox_deliver(tf_inbox *inbox, const tf_event *event)
 
 static tf_err confirm_sub(tf_inbox *inbox, subscription *sub, tf_err err)
 {
-    for (mark **at = &sub->marks; *at != NULL;) {
-        mark *m = *at;
+    TF_LIST_FOR_EACH (node, &sub->marks) {
+        mark *m = TF_CONTAINER(node, mark, in_sub);
         tf_err result = m->seq == 0 ? TF_OK : tf_sub_confirm_name(sub->handle, m->channel, m->seq);
         err = result != TF_OK ? result : err;
-        if (m->code[0] != '\0' || result == TF_ERR_NOMEM) {
-            at = &m->next;
-        } else {
-            remove_mark(inbox, at);
+        if (m->code[0] == '\0' && result != TF_ERR_NOMEM) {
+            remove_mark(inbox, sub, m);
         }
     }
     return err;

@@ -5,11 +5,14 @@
 #include <xxhash.h>
 
 #include "node/api/error.h"
+#include "node/base/chain.h"
+#include "node/sys/edge_mem.h"
 
 #define REFUSED_MAX 1024u /* the send queues bound the others */
 
 typedef struct entry {
     tf_list_node in_outbox;
+    tf_chain same_hash; /* the lower half of the digest */
     uint64_t cookie;
     XXH128_hash_t digest;
     char code[TF_REFUSAL_CODE_MAX + 1]; /* "": queued */
@@ -32,9 +35,22 @@ static XXH128_hash_t digest_of(const char *channel, const tf_remote_send_args *s
     return XXH3_128bits(parts, sizeof(parts));
 }
 
+static entry *find_digest(const tf_outbox *outbox, XXH128_hash_t digest)
+{
+    for (tf_chain *at = tf_chain_first(&outbox->by_digest, digest.low64); at != NULL; at = at->next) {
+        entry *e = TF_CONTAINER(at, entry, same_hash);
+        if (XXH128_isEqual(e->digest, digest)) {
+            return e;
+        }
+    }
+    return NULL;
+}
+
 static void forget(tf_outbox *outbox, entry *e)
 {
     *(e->code[0] == '\0' ? &outbox->queued : &outbox->refused) -= 1;
+    (void)tf_map_remove(&outbox->by_cookie, e->cookie);
+    tf_chain_remove(&outbox->by_digest, e->digest.low64, &e->same_hash);
     tf_list_remove(&e->in_outbox);
     free(e);
 }
@@ -43,6 +59,8 @@ void tf_outbox_init(tf_outbox *outbox)
 {
     *outbox = (tf_outbox){.queued = 0};
     tf_list_init(&outbox->sends);
+    tf_map_init(&outbox->by_cookie, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
+    tf_map_init(&outbox->by_digest, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
 }
 
 void tf_outbox_clear(tf_outbox *outbox)
@@ -52,59 +70,56 @@ void tf_outbox_clear(tf_outbox *outbox)
         next = entry_at(outbox, e->in_outbox.next);
         forget(outbox, e);
     }
+    tf_map_clear(&outbox->by_cookie);
+    tf_map_clear(&outbox->by_digest);
 }
 
 void tf_outbox_add(tf_outbox *outbox, const char *channel, const tf_remote_send_args *send)
 {
     entry *e = calloc(1, sizeof(*e));
-    if (e != NULL) { /* otherwise a retry is queued again, and the relay discards the copy */
-        e->cookie = send->cookie;
-        e->digest = digest_of(channel, send);
-        tf_list_append(&outbox->sends, &e->in_outbox);
-        outbox->queued++;
+    if (e == NULL) { /* a retry is then queued again, and the relay discards the copy */
+        return;
+    }
+    e->cookie = send->cookie;
+    e->digest = digest_of(channel, send);
+    tf_list_append(&outbox->sends, &e->in_outbox);
+    outbox->queued++;
+    if (tf_map_put(&outbox->by_cookie, e->cookie, (uintptr_t)e) != TF_OK ||
+        tf_chain_add(&outbox->by_digest, e->digest.low64, &e->same_hash) != TF_OK) {
+        forget(outbox, e);
     }
 }
 
 bool tf_outbox_settle(tf_outbox *outbox, const tf_node_event *event)
 {
-    EACH_ENTRY(e, outbox)
-    {
-        if (e->cookie != event->cookie) {
-            continue;
-        }
-        if (event->type == TF_EVENT_REFUSED && outbox->refused < REFUSED_MAX && event->code.len > 0) {
-            (void)snprintf(e->code, sizeof(e->code), "%.*s", (int)event->code.len, (const char *)event->code.data);
-            outbox->queued--;
-            outbox->refused++;
-        } else {
-            outbox->forgotten += event->type == TF_EVENT_REFUSED ? 1 : 0;
-            forget(outbox, e);
-        }
-        return true;
+    entry *e = (entry *)(uintptr_t)tf_map_value(&outbox->by_cookie, event->cookie);
+    if (e == NULL) {
+        return false;
     }
-    return false;
+    if (event->type == TF_EVENT_REFUSED && outbox->refused < REFUSED_MAX && event->code.len > 0) {
+        (void)snprintf(e->code, sizeof(e->code), "%.*s", (int)event->code.len, (const char *)event->code.data);
+        outbox->queued--;
+        outbox->refused++;
+    } else {
+        outbox->forgotten += event->type == TF_EVENT_REFUSED ? 1 : 0;
+        forget(outbox, e);
+    }
+    return true;
 }
 
 tf_err tf_outbox_take(tf_outbox *outbox, const char *channel, const tf_remote_send_args *send, uint64_t *cookie)
 {
     *cookie = 0;
-    if (tf_list_is_empty(&outbox->sends)) {
+    entry *e = tf_list_is_empty(&outbox->sends) ? NULL : find_digest(outbox, digest_of(channel, send));
+    if (e == NULL) {
         return TF_OK;
     }
-    const XXH128_hash_t digest = digest_of(channel, send);
-    EACH_ENTRY(e, outbox)
-    {
-        if (XXH128_isEqual(e->digest, digest)) {
-            const bool is_unknown = strcmp(e->code, "unknown") == 0;
-            *cookie = e->code[0] == '\0' ? e->cookie : 0;
-            forget(outbox, e);
-            return is_unknown
-                       ? tf_fail_code(TF_ERR_PEER_REFUSED, "unknown",
-                                      "the earlier attempt may have been stored; another one could be a duplicate")
-                       : TF_OK;
-        }
-    }
-    return TF_OK;
+    const bool is_unknown = strcmp(e->code, "unknown") == 0;
+    *cookie = e->code[0] == '\0' ? e->cookie : 0;
+    forget(outbox, e);
+    return is_unknown ? tf_fail_code(TF_ERR_PEER_REFUSED, "unknown",
+                                     "the earlier attempt may have been stored; another one could be a duplicate")
+                      : TF_OK;
 }
 
 tf_err tf_outbox_check(const tf_outbox *outbox)

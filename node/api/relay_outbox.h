@@ -5,9 +5,12 @@
 
 #include "node/base/list.h"
 #include "node/twofold.h"
+#include "proto/map.h"
 
 typedef struct tf_outbox {
     tf_list sends;
+    tf_map by_cookie;
+    tf_map by_digest;
     size_t queued;
     size_t refused;
     size_t forgotten; /* refused ones beyond the limit, which are only counted */

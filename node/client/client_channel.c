@@ -107,11 +107,16 @@ static void set_counted(tf_client_channel *channel, bool is_counted)
 static void set_owner(tf_client_channel *channel, tf_sub *owner)
 {
     set_counted(channel, false);
+    const size_t confirming = tf_client_cursor_is_confirming(channel) ? 1 : 0;
+    if (channel->owner != NULL) {
+        channel->owner->confirming -= confirming;
+    }
     tf_list_remove(&channel->in_owner);
     channel->owner = owner;
     channel->is_relisted = channel->is_left = channel->is_dismissed = false;
     if (owner != NULL) {
         tf_list_append(&owner->channels, &channel->in_owner);
+        owner->confirming += confirming;
     }
 }
 

@@ -2,11 +2,31 @@
  * there is by then. */
 #include "node/client/client_internal.h"
 
+bool tf_client_cursor_is_confirming(const tf_client_channel *channel)
+{
+    return channel->confirmed > channel->confirm_durable;
+}
+
+/* Every change of these positions must update the owner's count. */
+static void set_positions(tf_client_channel *channel, uint64_t confirmed, uint64_t durable)
+{
+    if (channel->owner != NULL) {
+        channel->owner->confirming -= tf_client_cursor_is_confirming(channel) ? 1 : 0;
+        channel->owner->confirming += confirmed > durable ? 1 : 0;
+    }
+    channel->confirmed = confirmed;
+    channel->confirm_durable = durable;
+}
+
 void tf_client_cursor_reset(tf_client_channel *channel)
 {
-    channel->confirmed = 0;
+    set_positions(channel, 0, 0);
     channel->confirm_sent = 0;
-    channel->confirm_durable = 0;
+}
+
+void tf_client_cursor_revert(tf_client_channel *channel)
+{
+    set_positions(channel, channel->confirm_durable, channel->confirm_durable);
 }
 
 void tf_client_cursor_handed(tf_client_channel *channel, const tf_client_event *event)
@@ -35,7 +55,7 @@ static void confirm_finished(tf_client_channel *channel)
 {
     const uint64_t next = tf_unfinished_position(&channel->unfinished) + 1;
     if (channel->handed_epoch == channel->epoch && channel->rewinds == 0 && next > channel->confirmed) {
-        channel->confirmed = next;
+        set_positions(channel, next, channel->confirm_durable);
         tf_client_activate(channel);
     }
 }
@@ -68,8 +88,7 @@ tf_err tf_client_confirm(tf_client *client, tf_time now, size_t channel, uint64_
 
 bool tf_client_is_confirming(const tf_client *client, size_t channel)
 {
-    const tf_client_channel *ch = tf_client_channel_at(client, channel);
-    return ch->confirmed > ch->confirm_durable;
+    return tf_client_cursor_is_confirming(tf_client_channel_at(client, channel));
 }
 
 bool tf_client_cursor_is_due(const tf_client_channel *channel)
@@ -130,7 +149,7 @@ tf_err tf_client_cursor_answered(tf_client_channel *channel)
     if (note == NULL) {
         return TF_ERR_NOMEM;
     }
-    channel->confirm_durable = channel->confirm_sent;
+    set_positions(channel, channel->confirmed, channel->confirm_sent);
     channel->confirm_sent = 0;
     note->event.epoch = channel->epoch;
     note->event.seq = channel->confirm_durable - 1;

@@ -216,9 +216,5 @@ uint64_t tf_client_follow_overdue(tf_sub *sub, tf_slice name, bool is_closing)
 
 bool tf_client_follow_is_confirming(const tf_sub *sub)
 {
-    tf_list_node *node = sub->channels.head.next;
-    while (node != &sub->channels.head && !tf_client_is_confirming(sub->client, channel_at(node)->index)) {
-        node = node->next;
-    }
-    return node != &sub->channels.head;
+    return sub->confirming > 0;
 }

@@ -361,7 +361,9 @@ static tf_err confirm_refused(tf_client_channel *channel, const tf_result_refusa
         return TF_OK;
     }
     tf_err err = tf_client_report(channel, TF_NOTE_SUBSCRIPTION, refusal);
-    channel->confirmed = err == TF_OK ? channel->confirm_durable : channel->confirmed;
+    if (err == TF_OK) {
+        tf_client_cursor_revert(channel);
+    }
     return err;
 }
 
