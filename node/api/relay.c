@@ -9,6 +9,7 @@
 #include "handshake/openssl_exit.h"
 #include "node/api/error.h"
 #include "node/api/event.h"
+#include "node/api/relay_burst.h"
 #include "node/api/relay_inbox.h"
 #include "node/api/relay_outbox.h"
 #include "node/api/relay_signals.h"
@@ -23,6 +24,7 @@
 
 #define DIAL_PATIENCE (2 * TF_SECOND) /* a relay that still refuses the key has usually said so by then */
 #define RUN_EVERY (10 * TF_MS)        /* even while events are waiting, so that acks and keepalives leave */
+#define UNSENT_MAX TF_MS              /* how long a series of calls may keep work from the thread without sending it */
 
 struct tf_relay {
     tf_node *node;
@@ -38,6 +40,8 @@ struct tf_relay {
     bool has_run;     /* in the current call */
     tf_relay_signals signals;
     tf_time ran_at;
+    tf_burst burst;
+    tf_time unsent_since; /* when a call first queued work and did not run the node; 0: it has run since */
     tf_time dialled_at;
     uint64_t cookies;
     tf_inbox inbox;
@@ -148,11 +152,18 @@ static tf_err note(tf_relay *relay, const tf_node_event *event)
     return TF_OK;
 }
 
-/* Runs the node once without waiting. The inbox must be closed. */
+/* Runs the node once without waiting, and leaves its events. */
+static void send_now(tf_relay *relay)
+{
+    tf_node_run(relay->node, 0);
+    relay->unsent_since = 0;
+}
+
+/* The same, but it handles the events. The inbox must be closed. */
 static void catch_up(tf_relay *relay)
 {
     tf_node_event event;
-    tf_node_run(relay->node, 0);
+    send_now(relay);
     while (tf_node_next_event(relay->node, &event)) {
         if (note(relay, &event) != TF_OK) {
             relay->has_failure = relay->is_stopped;
@@ -209,7 +220,11 @@ static tf_err leave(tf_relay *relay, tf_err err)
 {
     relay->cookies++; /* late answers belong to no call */
     tf_relay_signals_reset(&relay->signals);
-    const int error = tf_relay_thread_leave(relay->thread);
+    if (relay->unsent_since != 0 &&
+        (tf_edge_now() - relay->unsent_since >= UNSENT_MAX || !tf_relay_thread_can_send(relay->thread))) {
+        send_now(relay);
+    }
+    const int error = tf_relay_thread_leave(relay->thread, relay->unsent_since != 0);
     if (error != 0 && error != relay->thread_error && open_log(relay)) {
         TF_LOG(relay->log, TF_LOG_WARN, "thread_failed", NULL, tf_log_str("thread", "client"),
                tf_log_str("reason", strerror(error)));
@@ -226,6 +241,7 @@ static tf_err run(tf_relay *relay, tf_time until)
     const tf_err err = is_interrupted ? TF_OK : tf_relay_signals_wait(&relay->signals, relay->node, (int)wait_ms);
     relay->ran_at = tf_edge_now();
     relay->has_run = true;
+    relay->unsent_since = is_interrupted ? relay->unsent_since : 0;
     if (atomic_exchange(&relay->is_interrupted, false)) {
         return tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted");
     }
@@ -289,6 +305,19 @@ static tf_err begin(tf_relay *relay, int timeout_ms, bool takes_messages)
 static tf_err unless_started(tf_err err, int timeout_ms)
 {
     return err == TF_ERR_TIMEOUT && timeout_ms == 0 ? TF_OK : err;
+}
+
+/* Whether a call with a timeout of 0 may leave its work to a later call or to the thread. */
+static bool may_share_run(const tf_relay *relay, tf_time now)
+{
+    return tf_burst_is_long(&relay->burst, now) && !atomic_load(&relay->is_interrupted);
+}
+
+static void leave_unsent(tf_relay *relay, tf_time now)
+{
+    if (relay->unsent_since == 0) {
+        relay->unsent_since = now;
+    }
 }
 
 static tf_err keep_result(tf_relay *relay, const tf_node_event *event)
@@ -516,9 +545,36 @@ static tf_err await_answer(tf_relay *relay, const char *channel, const tf_remote
                         (int)send->client_id.len, (const char *)send->client_id.data);
 }
 
+/* Half of a window is in use, so that one run may soon not send all that is queued. */
+static bool has_backlog(const tf_relay *relay)
+{
+    tf_client_stats stats;
+    const tf_client *client = tf_peer_client(relay->peer);
+    tf_client_get_stats(client, &stats);
+    return stats.queued_items >= tf_client_window(client) / 2 || stats.queued_bytes >= TF_WINDOW_BYTES / 2;
+}
+
+/* await_answer for a timeout of 0. A call that shares a run times out at once, and records no failure. */
+static tf_err poll_answer(tf_relay *relay, const char *channel, const tf_remote_send_args *send, tf_node_event *event)
+{
+    const tf_time now = tf_edge_now();
+    if (may_share_run(relay, now)) {
+        if (!has_backlog(relay) || !tf_burst_count_backlog(&relay->burst, now, send->body.len)) {
+            tf_outbox_add(&relay->outbox, channel, send);
+            leave_unsent(relay, now);
+            return TF_ERR_TIMEOUT;
+        }
+        relay->deadline = now + TF_MS;
+        tf_relay_signals_outlast(&relay->signals, 0);
+    }
+    const tf_err err = await_answer(relay, channel, send, event);
+    tf_burst_count_run(&relay->burst, now, tf_edge_now());
+    return err;
+}
+
 /* Queues the message unless an earlier call has, and waits for its answer. Its cookie is 0 if it was not queued. */
 static tf_err attempt(tf_relay *relay, const char *channel, tf_options_list options, tf_named_send *send,
-                      tf_node_event *event)
+                      int timeout_ms, tf_node_event *event)
 {
     tf_err err = tf_outbox_take(&relay->outbox, channel, &send->args, &send->args.cookie);
     if (err == TF_OK && send->args.cookie == 0) {
@@ -529,7 +585,8 @@ static tf_err attempt(tf_relay *relay, const char *channel, tf_options_list opti
         send->args.cookie = 0;
         return err;
     }
-    return await_answer(relay, channel, &send->args, event);
+    return timeout_ms == 0 ? poll_answer(relay, channel, &send->args, event)
+                           : await_answer(relay, channel, &send->args, event);
 }
 
 static tf_err spool(tf_relay *relay, const char *channel, tf_options_list options, const tf_named_send *send)
@@ -613,9 +670,10 @@ static tf_err publish(tf_relay *relay, const char *channel, const void *body, si
     if (err != TF_OK) {
         return err;
     }
-    err = attempt(relay, channel, options, &send, &event);
+    err = attempt(relay, channel, options, &send, timeout_ms, &event);
     if (err == TF_OK && tf_slice_eq(event.code, tf_refusal_code(TF_REFUSAL_CHANNEL_NOT_FOUND))) {
-        err = attempt(relay, channel, options, &send, &event); /* it may have been deleted since it was opened */
+        /* it may have been deleted since it was opened */
+        err = attempt(relay, channel, options, &send, timeout_ms, &event);
     }
     if (err != TF_OK) {
         (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_REFUSED, .client_id = send.args.client_id});
@@ -738,11 +796,30 @@ static tf_err await_confirmed(tf_relay *relay, const char *name)
     return err;
 }
 
+/* Ends a call that has queued confirmations. */
+static tf_err send_confirmations(tf_relay *relay, int timeout_ms)
+{
+    if (timeout_ms != 0) {
+        return await_confirmed(relay, NULL);
+    }
+    const tf_time now = tf_edge_now();
+    if (!tf_inbox_is_confirming(&relay->inbox, NULL)) {
+        return TF_OK;
+    }
+    if (may_share_run(relay, now)) {
+        leave_unsent(relay, now);
+        return TF_OK;
+    }
+    const tf_err err = await_confirmed(relay, NULL);
+    tf_burst_count_run(&relay->burst, now, tf_edge_now());
+    return unless_started(err, timeout_ms);
+}
+
 static tf_err confirm(tf_relay *relay, int timeout_ms)
 {
     tf_err err = begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : tf_inbox_confirm(&relay->inbox);
-    return err != TF_OK ? err : unless_started(await_confirmed(relay, NULL), timeout_ms);
+    return err != TF_OK ? err : send_confirmations(relay, timeout_ms);
 }
 
 tf_err tf_relay_confirm(tf_relay *relay, int timeout_ms)
@@ -756,7 +833,7 @@ static tf_err finish(tf_relay *relay, const char *channel, uint64_t seq, int tim
     if (err == TF_OK) {
         err = tf_inbox_done(&relay->inbox, channel, seq);
     }
-    return err != TF_OK ? err : unless_started(await_confirmed(relay, NULL), timeout_ms);
+    return err != TF_OK ? err : send_confirmations(relay, timeout_ms);
 }
 
 tf_err tf_relay_done(tf_relay *relay, const char *channel, uint64_t seq, int timeout_ms)
@@ -775,7 +852,7 @@ static tf_err unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
     if (!tf_inbox_remove(&relay->inbox, name)) {
         return tf_fail(TF_ERR_USAGE, "not subscribed to %s", tf_quote(tf_slice_str(name)).text);
     }
-    tf_node_run(relay->node, 0);
+    send_now(relay);
     return err;
 }
 

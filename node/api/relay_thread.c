@@ -9,6 +9,7 @@
 #include <sys/eventfd.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "node/base/list.h"
@@ -17,8 +18,10 @@
 #include "node/sys/edge_mem.h"
 #include "node/sys/thread_start.h"
 
-#define TAKE_OVER_MS 20      /* without a call; well below the time after which a peer resends or probes */
-#define LOAN (2 * TF_SECOND) /* a child that continues the program has usually made its first call by then */
+#define TAKE_OVER_MS 20       /* without a call; well below the time after which a peer resends or probes */
+#define HURRY_MS 1            /* the same, if the last call has left work unsent */
+#define UNSENT_WAIT TF_SECOND /* of an exit or a fork for the thread, at most */
+#define LOAN (2 * TF_SECOND)  /* a child that continues the program has usually made its first call by then */
 
 struct tf_relay_thread {
     tf_list_node in_all;
@@ -26,13 +29,16 @@ struct tf_relay_thread {
     bool (*turn)(void *context);
     void (*yield)(void *context);
     void *context;
-    atomic_uint calls; /* counted before the lock is taken, so that a busy thread gives way */
+    atomic_uint calls;      /* counted before the lock is taken, so that a busy thread gives way */
+    atomic_bool has_unsent; /* the last call has left work to the thread; false during a call */
+    atomic_bool can_send;
     pthread_t id;
     int wake_fd; /* -1: this process has no thread */
 
     pthread_mutex_t lock; /* for the rest, and for the node outside calls; recursive, since a turn reads state */
     bool is_in_call;
-    bool wants_wake; /* the thread may wait for long, so the end of a call must wake it */
+    bool wants_wake;  /* the thread may wait for long, so the end of a call must wake it */
+    bool is_hurrying; /* its wait ends within HURRY_MS */
     bool is_stopping;
     atomic_uint *takeovers; /* after forks; in memory that all the processes share */
     unsigned known;         /* that count, when this copy of the node was last current */
@@ -45,6 +51,7 @@ struct tf_relay_thread {
 
 static pthread_mutex_t all_lock = PTHREAD_MUTEX_INITIALIZER;
 static tf_list all;
+static atomic_bool is_exiting;
 
 #define EACH_THREAD(t)                                                                                                 \
     for (tf_relay_thread * (t) = thread_at(all.head.next); (t) != NULL; (t) = thread_at((t)->in_all.next))
@@ -103,9 +110,11 @@ static int step(tf_relay_thread *thread, unsigned *seen, int *fd)
 {
     const unsigned calls = atomic_load(&thread->calls);
     thread->wants_wake = calls == *seen;
+    const bool expects_unsent = thread->is_in_call ? thread->is_hurrying : atomic_load(&thread->has_unsent);
+    thread->is_hurrying = calls != *seen && expects_unsent;
     if (calls != *seen) {
         *seen = calls;
-        return TAKE_OVER_MS;
+        return thread->is_hurrying ? HURRY_MS : TAKE_OVER_MS;
     }
     if (thread->is_in_call) {
         return -1;
@@ -120,7 +129,9 @@ static int step(tf_relay_thread *thread, unsigned *seen, int *fd)
         *fd = thread->child_fd;
         return (int)((thread->lent_until - now) / TF_MS) + 1;
     }
-    if (!thread->turn(thread->context)) {
+    const bool continues = thread->turn(thread->context);
+    atomic_store(&thread->has_unsent, false);
+    if (!continues) {
         return -1;
     }
     *fd = tf_node_fd(thread->node);
@@ -154,6 +165,7 @@ static int start(tf_relay_thread *thread)
     if (error != 0) {
         close_fd(&thread->wake_fd);
     }
+    atomic_store(&thread->can_send, error == 0);
     return error;
 }
 
@@ -165,8 +177,19 @@ static void wake(tf_relay_thread *thread)
     }
 }
 
+/* A signal handler may call exit or fork, also inside malloc. So this leaves the run to the thread, and can give up. */
+static void await_unsent(const tf_relay_thread *thread)
+{
+    const tf_time deadline = tf_edge_now() + UNSENT_WAIT;
+    while (atomic_load(&thread->has_unsent) && atomic_load(&thread->can_send) && tf_edge_now() < deadline) {
+        (void)poll(NULL, 0, HURRY_MS);
+    }
+}
+
 static void stop(tf_relay_thread *thread)
 {
+    await_unsent(thread);
+    atomic_store(&thread->can_send, false);
     atomic_fetch_add(&thread->calls, 1);
     (void)pthread_mutex_lock(&thread->lock);
     thread->is_stopping = true;
@@ -186,6 +209,7 @@ static void before_fork(void)
     (void)pthread_mutex_lock(&all_lock);
     EACH_THREAD(t)
     {
+        await_unsent(t);
         (void)pthread_mutex_lock(&t->lock);
         if (t->lent_until == 0) { /* further forks do not prolong it */
             t->lent_until = tf_edge_now() + LOAN;
@@ -226,6 +250,7 @@ static void after_fork_in_child(void)
             t->parent_wake_fd = t->wake_fd;
             t->wake_fd = -1;
         }
+        atomic_store(&t->can_send, false);
         close_fd(&t->child_fd);
         close_fd(&t->pair[0]);
         if (t->pair[1] >= 0) {
@@ -247,9 +272,27 @@ static void stop_all(void)
     (void)pthread_mutex_unlock(&all_lock);
 }
 
+/* The threads keep running, since later exit handlers may use their clients. */
+static void before_exit(void)
+{
+    struct timespec deadline;
+    atomic_store(&is_exiting, true);
+    (void)clock_gettime(CLOCK_REALTIME, &deadline);
+    deadline.tv_sec += (time_t)(UNSENT_WAIT / TF_SECOND);
+    if (pthread_mutex_timedlock(&all_lock, &deadline) != 0) {
+        return;
+    }
+    EACH_THREAD(t)
+    {
+        await_unsent(t);
+    }
+    (void)pthread_mutex_unlock(&all_lock);
+}
+
 static void watch_process(void)
 {
     tf_list_init(&all);
+    (void)atexit(before_exit);
     (void)pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
 #if OPENSSL_VERSION_MAJOR < 4
     (void)OPENSSL_atexit(stop_all);
@@ -333,18 +376,26 @@ bool tf_relay_thread_enter(tf_relay_thread *thread)
     (void)pthread_mutex_lock(&thread->lock);
     const bool is_ours = (thread->lent_until == 0 && is_current(thread)) || take_over(thread);
     thread->is_in_call = is_ours;
+    atomic_store(&thread->has_unsent, false);
     (void)pthread_mutex_unlock(&thread->lock);
     return is_ours;
 }
 
-int tf_relay_thread_leave(tf_relay_thread *thread)
+bool tf_relay_thread_can_send(const tf_relay_thread *thread)
+{
+    return atomic_load(&thread->can_send) && !atomic_load(&is_exiting);
+}
+
+int tf_relay_thread_leave(tf_relay_thread *thread, bool has_unsent)
 {
     int error = 0;
     (void)pthread_mutex_lock(&thread->lock);
     thread->is_in_call = false;
+    atomic_store(&thread->has_unsent, has_unsent);
     if (thread->wake_fd < 0 && !thread->is_stopping) {
         error = start(thread);
-    } else if (thread->wants_wake) {
+    } else if (thread->wants_wake || (has_unsent && !thread->is_hurrying)) {
+        thread->is_hurrying = true;
         wake(thread);
     }
     (void)pthread_mutex_unlock(&thread->lock);
