@@ -99,6 +99,7 @@ static void end_loan(tf_relay_thread *thread)
 static void check_loan(tf_relay_thread *thread, tf_time now)
 {
     char byte = 0;
+    /* NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): MSG_DONTWAIT does not block */
     const bool is_child_gone = thread->child_fd >= 0 && recv(thread->child_fd, &byte, 1, MSG_DONTWAIT) == 0;
     if (thread->lent_until != 0 && (is_child_gone || now >= thread->lent_until)) {
         end_loan(thread);
