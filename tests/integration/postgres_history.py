@@ -49,6 +49,11 @@ def append(server: postgres.Server, rounds: int, body: int = BODY, step_ms: int 
                                                     client_id=CLIENT_ID, size=CLIENT_ID + body))
 
 
+def plans(server: postgres.Server, pattern: str) -> int:
+    """How often the statements that match were planned since reset_work. It needs pg_stat_statements.track_planning."""
+    return int(server.sql(f"SELECT coalesce(sum(plans), 0) FROM pg_stat_statements WHERE query ~ '{pattern}'"))
+
+
 def reset_work(server: postgres.Server) -> None:
     server.sql("SELECT pg_stat_statements_reset()")
 

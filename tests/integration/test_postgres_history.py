@@ -10,6 +10,8 @@ ONE = "cars/0/0/0"
 FIRST_PAGE = 32
 SIZE = history.CLIENT_ID + history.BODY
 SETTINGS = history.SETTINGS + "fsync = off\nautovacuum = off"
+TRACK_ALL = "\npg_stat_statements.track = all\npg_stat_statements.track_planning = on"
+LONE = 50  # messages
 
 
 def fill(server, channels, rounds):
@@ -97,6 +99,45 @@ def test_functions_of_release_0_5_work_until_the_owner_replaces_them(world, star
     world.pub(guest.uri, ONE, "last").succeeds()
     assert cat(world, guest, ONE) == cat(world, owner, ONE) == (b"x" * history.BODY + b"\n") * 2000 + b"last\n"
     assert server.sql("SELECT version FROM twofold.store") == version
+
+
+def send_alone(world, server, relay):
+    """Returns how many of the messages took the statement for groups."""
+    history.reset_work(server)
+    world.pub(relay.uri, "c", "--count", str(LONE), "--max-in-flight", "1").succeeds()
+    return history.work(server, "^WITH target").statements
+
+
+@with_servers
+def test_lone_commit_is_not_planned_again_and_scans_no_table(world, start):
+    """The plans are made while the tables are empty."""
+    server = start(SETTINGS + TRACK_ALL)
+    relay = world.relay("--store", server.url)
+    server.sql("VACUUM ANALYZE")
+    world.pub(relay.uri, "c", "--count", "10", "--max-in-flight", "1").succeeds()
+    history.create(server, 4000, 1)
+    history.append(server, 1)
+    server.sql("INSERT INTO twofold.cursor SELECT id, epoch, 1, 0, changed, sha256(''), 'd' FROM twofold.channel")
+    world.pub(relay.uri, "c", "the relay has read these changes").succeeds()
+    assert send_alone(world, server, relay) < LONE / 5
+    for function, buffers in ("twofold.commit_group", 70), ("twofold.changes_with_positions", 30):
+        work = history.work(server, function)
+        assert work.statements >= LONE and work.buffers / work.statements < buffers, work
+        assert history.plans(server, function) < LONE / 5
+
+
+@with_servers
+def test_lone_commit_takes_the_short_path_once_the_owner_has_started(world, start):
+    releases.unpack(world, releases.ARCHIVES["0_8"])
+    server = load_dump(world, start(SETTINGS + TRACK_ALL))
+    server.sql("CREATE EXTENSION pg_stat_statements")
+    server.sql("CREATE ROLE guest LOGIN IN ROLE pg_read_all_data, pg_write_all_data")
+    guest = world.relay("--store", server.url.replace("user=postgres", "user=guest"), "--accept", "any", data="guest")
+    assert send_alone(world, server, guest) >= LONE
+    machine.stop(world.relay("--store", server.url, "--accept", "any"))
+    assert send_alone(world, server, guest) < LONE / 5
+    assert history.work(server, r"twofold.changes\(").statements < LONE / 5
+    assert cat(world, guest).count(b"\n") == 2 * LONE
 
 
 @lib.long

@@ -1,6 +1,7 @@
 #include "node/store/postgres/link.h"
 
 #include <dlfcn.h>
+#include <stdio.h>
 #include <sys/epoll.h>
 
 #include "node/sys/edge_mem.h"
@@ -55,13 +56,35 @@ static void flush(tf_pg_link *link)
     }
 }
 
-void tf_pg_link_send(tf_pg_link *link, const char *sql, const tf_pg_args *args)
+static void end_statement(tf_pg_link *link, bool is_queued)
 {
     TF_ASSERT(link->sent < TF_PG_JOB_MAX);
     link->since = tf_edge_now();
     link->sent++;
-    link->failed = link->failed || !tf_pg_send(link->conn, sql, args) || PQpipelineSync(link->conn) != 1;
+    link->failed = link->failed || !is_queued || PQpipelineSync(link->conn) != 1;
     flush(link);
+}
+
+void tf_pg_link_send(tf_pg_link *link, const char *sql, const tf_pg_args *args)
+{
+    end_statement(link, !link->failed && tf_pg_send(link->conn, sql, args));
+}
+
+void tf_pg_link_send_prepared(tf_pg_link *link, const char *sql, const tf_pg_args *args)
+{
+    unsigned index = 0;
+    while (index < TF_PG_PREPARED_MAX && link->prepared[index] != NULL && link->prepared[index] != sql) {
+        index++;
+    }
+    if (!link->may_prepare || index == TF_PG_PREPARED_MAX) {
+        tf_pg_link_send(link, sql, args);
+        return;
+    }
+    char name[32];
+    (void)snprintf(name, sizeof(name), "twofold_%u", index);
+    const bool is_new = link->prepared[index] == NULL;
+    link->prepared[index] = sql;
+    end_statement(link, !link->failed && tf_pg_send_named(link->conn, name, is_new ? sql : NULL, args));
 }
 
 /* A statement's result does not mean that it is committed: an error can still follow before the sync. */

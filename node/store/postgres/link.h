@@ -5,6 +5,7 @@
 #include "node/store/postgres/connect.h"
 
 #define TF_PG_JOB_MAX 23u
+#define TF_PG_PREPARED_MAX 16u
 
 /* Zero-initialize it. */
 typedef struct tf_pg_link {
@@ -17,7 +18,9 @@ typedef struct tf_pg_link {
     bool is_writing;
     bool failed;
     bool is_unreplicated; /* it failed because a commit stopped waiting for the standby */
+    bool may_prepare;     /* no pooler can give it another backend; the caller sets it */
     PGresult *results[TF_PG_JOB_MAX];
+    const char *prepared[TF_PG_PREPARED_MAX]; /* each is named after its index */
 } tf_pg_link;
 
 /* Takes the connection and adds it to the epoll set, with the link as its data. Sets `failed` on an error. */
@@ -25,6 +28,9 @@ void tf_pg_link_open(tf_pg_link *link, PGconn *conn, int epoll);
 void tf_pg_link_close(tf_pg_link *link);
 /* Adds a statement to the job. Sets `failed` on an error. */
 void tf_pg_link_send(tf_pg_link *link, const char *sql, const tf_pg_args *args);
+/* Likewise, but the server parses and plans it only once, if the link may prepare. `sql` is static, its parameters always
+ * have the same types, and its plan must not depend on their values or on the size of a table. */
+void tf_pg_link_send_prepared(tf_pg_link *link, const char *sql, const tf_pg_args *args);
 /* Reads and writes what the socket allows. Sets `failed` on an error. */
 void tf_pg_link_pump(tf_pg_link *link);
 /* True: `results` holds the result or error of every statement, until tf_pg_link_end_job. */

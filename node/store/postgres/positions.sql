@@ -1,5 +1,5 @@
--- The positions of pushes (node/store/position.h). The relay runs this file in one transaction when twofold.position does
--- not exist. It only adds to the schema, and keeps its version.
+-- The positions of pushes (node/store/position.h). The relay runs this file and changes.sql in one transaction when
+-- twofold.position does not exist. It only adds to the schema, and keeps its version.
 
 -- generation = 0 marks a deleted position.
 CREATE TABLE twofold.position (
@@ -169,29 +169,5 @@ BEGIN
         RETURN NEXT (CASE WHEN twofold.set_position(set_senders[i], set_lanes[i], set_stamps[i],
                                                     set_values[13 * i - 12 : 13 * i]) THEN 0 ELSE 6 END::bigint,
                      0::bigint, 0::bigint, 0::bigint, 0::bigint);
-    END LOOP;
-END $$;
-
--- The rows of twofold.changes, and then part 3: positions, with their stored form (FORMAT.md, L38) in `name`.
-CREATE OR REPLACE FUNCTION twofold.changes_with_positions(known pg_snapshot)
-RETURNS TABLE (part bigint, id bigint, name bytea, owner bytea, epoch bigint, seq bigint, ms bigint, flags bigint,
-               first_seq bigint, keys_since_ms bigint, appended_bytes bigint, trimmed_bytes bigint)
-LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
-DECLARE
-    newer xid8 := pg_snapshot_xmax(known);
-    running xid8[] := ARRAY(SELECT pg_snapshot_xip(known));
-BEGIN
-    RETURN QUERY SELECT * FROM twofold.changes(known);
-    part := 3;
-    FOR name IN
-        SELECT set_byte(decode('00', 'hex'), 0, length(p.sender)) || p.sender || int8send(p.lane) ||
-               int8send(p.generation) || int8send(p.seq) || int8send(p.hash) || int8send(p.next) || int8send(p.lost) ||
-               int8send(p.expired) || int8send(p.left_at) || int8send(p.conflicts) || int8send(p.conflict_ms) ||
-               int8send(p.moved_ms) || int8send(p.target) || int8send(p.origin) || int8send(p.lost_ms)
-        FROM (SELECT * FROM twofold.position WHERE changed >= newer
-              UNION ALL SELECT * FROM twofold.position WHERE changed = ANY (running)) p
-    LOOP
-        RETURN NEXT;
     END LOOP;
 END $$;

@@ -1,5 +1,5 @@
--- Version 1 of the schema. The relay runs this file, reads.sql and resume.sql in one transaction when twofold.store does
--- not exist.
+-- Version 1 of the schema. The relay runs this file, commit.sql, reads.sql and resume.sql in one transaction when
+-- twofold.store does not exist.
 --
 -- Unsigned 64-bit values are stored with the same bits in a bigint. Times are milliseconds since 1970 UTC.
 -- A writer locks twofold.store if it creates a channel, and then its channels in the order of their ids. The locks last
@@ -257,62 +257,6 @@ BEGIN
         deleted = kind = 'delete', epoch = CASE kind WHEN 'epoch' THEN op_epoch ELSE epoch END,
         changed = pg_current_xact_id()
     WHERE id = c.id;
-END $$;
-
--- Commits one group: the appends, then the other ops. Returns a row for each, in that order. It can be repeated.
--- The locks are logged, so the commit waits for a synchronous standby even if every append is a duplicate.
-CREATE FUNCTION twofold.commit_group(this_batch bigint, channels bigint[], lookups bigint[], instances bigint[],
-                                     digests bigint[], times bigint[], expiries bigint[], origins bytea[],
-                                     client_ids bytea[], metas bytea[], bodies bytea[],
-                                     op_kinds bytea[], op_channels bigint[], op_epochs bigint[], op_values bigint[],
-                                     op_times bigint[], op_owners bytea[], op_names bytea[])
-RETURNS SETOF twofold.result LANGUAGE plpgsql
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
-DECLARE
-    c twofold.channel;
-    kind text;
-    outcome bigint;
-    is_appended boolean := false;
-BEGIN
-    IF 'create'::bytea = ANY (op_kinds) THEN
-        PERFORM FROM twofold.store FOR NO KEY UPDATE;
-    END IF;
-    PERFORM FROM twofold.channel WHERE id = ANY (channels || op_channels) ORDER BY id FOR NO KEY UPDATE;
-    IF cardinality(channels) >= 16 AND channels[1] = ALL (channels) AND 0 = ALL (lookups) THEN
-        SELECT * INTO c FROM twofold.channel
-        WHERE id = channels[1] AND NOT closed AND NOT deleted AND keys_since_ms <= times[1];
-    END IF;
-    IF c.id IS NOT NULL THEN
-        BEGIN
-            RETURN QUERY SELECT * FROM twofold.append_new(c, this_batch, instances, digests, times, expiries, origins,
-                                                          client_ids, metas, bodies);
-            is_appended := true;
-        EXCEPTION WHEN unique_violation THEN
-        END;
-    END IF;
-    IF cardinality(channels) > 0 AND NOT is_appended THEN
-        RETURN QUERY SELECT * FROM twofold.append(this_batch, channels, lookups, instances, digests, times, expiries,
-                                                  origins, client_ids, metas, bodies);
-    END IF;
-    FOR i IN 1 .. cardinality(op_kinds) LOOP
-        kind := encode(op_kinds[i], 'escape');
-        IF kind = 'create' THEN
-            RETURN NEXT twofold.create_channel(encode(op_names[i], 'escape'), op_epochs[i]);
-            CONTINUE;
-        END IF;
-        outcome := 0;
-        SELECT * INTO c FROM twofold.channel WHERE id = op_channels[i];
-        IF NOT FOUND OR c.deleted THEN
-            outcome := CASE kind WHEN 'delete' THEN 0 ELSE 3 END;
-        ELSIF kind = 'confirm' AND op_epochs[i] <> c.epoch THEN
-            NULL; -- a position in a history that was lost
-        ELSIF kind IN ('cursor', 'confirm') THEN
-            outcome := twofold.set_cursor(c.id, op_owners[i], op_names[i], op_epochs[i], op_values[i], op_times[i]);
-        ELSE
-            PERFORM twofold.change_channel(c, kind, op_epochs[i], op_values[i]);
-        END IF;
-        RETURN NEXT (outcome, 0::bigint, 0::bigint, 0::bigint, 0::bigint);
-    END LOOP;
 END $$;
 
 -- All that was committed after the snapshot `known`, read in one snapshot. The rows, by `part`:

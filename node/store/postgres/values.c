@@ -100,23 +100,43 @@ static Oid finish(const tf_pg_arg *arg, char type)
     return is_number ? OID_INT8_ARRAY : OID_BYTEA_ARRAY;
 }
 
-bool tf_pg_send(PGconn *conn, const char *sql, const tf_pg_args *args)
+/* The parameters as libpq takes them. */
+typedef struct parameters {
+    int count;
+    Oid types[TF_PG_ARGS_MAX];
+    const char *values[TF_PG_ARGS_MAX];
+    int lengths[TF_PG_ARGS_MAX];
+    int formats[TF_PG_ARGS_MAX];
+} parameters;
+
+static bool get_parameters(const tf_pg_args *args, parameters *out)
 {
-    Oid types[TF_PG_ARGS_MAX] = {0};
-    const char *values[TF_PG_ARGS_MAX] = {0};
-    int lengths[TF_PG_ARGS_MAX] = {0};
-    int formats[TF_PG_ARGS_MAX] = {0};
-    int count = 0;
+    *out = (parameters){0};
     if (args != NULL && args->failed) {
         return false;
     }
-    for (; args != NULL && args->types[count] != '\0'; count++) {
-        types[count] = finish(&args->at[count], args->types[count]);
-        values[count] = (const char *)args->at[count].bytes;
-        lengths[count] = (int)args->at[count].len;
-        formats[count] = 1;
+    for (int i = 0; args != NULL && args->types[i] != '\0'; i++) {
+        out->types[i] = finish(&args->at[i], args->types[i]);
+        out->values[i] = (const char *)args->at[i].bytes;
+        out->lengths[i] = (int)args->at[i].len;
+        out->formats[i] = 1;
+        out->count++;
     }
-    return PQsendQueryParams(conn, sql, count, types, values, lengths, formats, 1) == 1;
+    return true;
+}
+
+bool tf_pg_send(PGconn *conn, const char *sql, const tf_pg_args *args)
+{
+    parameters p;
+    return get_parameters(args, &p) &&
+           PQsendQueryParams(conn, sql, p.count, p.types, p.values, p.lengths, p.formats, 1) == 1;
+}
+
+bool tf_pg_send_named(PGconn *conn, const char *name, const char *sql, const tf_pg_args *args)
+{
+    parameters p;
+    return get_parameters(args, &p) && (sql == NULL || PQsendPrepare(conn, name, sql, p.count, p.types) == 1) &&
+           PQsendQueryPrepared(conn, name, p.count, p.values, p.lengths, p.formats, 1) == 1;
 }
 
 tf_slice tf_pg_get_bytes(tf_pg_row *row)

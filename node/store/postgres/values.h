@@ -32,6 +32,8 @@ void tf_pg_put(tf_pg_args *args, uint64_t value);
 void tf_pg_put_bytes(tf_pg_args *args, tf_slice bytes);
 /* Queues a statement with binary results. args may be NULL. */
 TF_MUST_CHECK bool tf_pg_send(PGconn *conn, const char *sql, const tf_pg_args *args);
+/* Likewise for a prepared statement, in pipeline mode. Unless sql is NULL, it prepares the statement first. */
+TF_MUST_CHECK bool tf_pg_send_named(PGconn *conn, const char *name, const char *sql, const tf_pg_args *args);
 
 /* Reads the fields of a row from left to right. A field that is NULL or missing reads as 0 or as empty. */
 typedef struct tf_pg_row {
