@@ -57,7 +57,7 @@ tf_fuzz(file_part VARIATIONS 2000 SOURCES ${cli}/command_record.c ${cli}/outcome
 tf_fuzz(output VARIATIONS 1000 SOURCES ${cli}/output.c LINK tf_app)
 tf_fuzz(pipe VARIATIONS 500 LINK tf_node)
 if(TARGET PkgConfig::LIBPQ)
-    tf_fuzz(postgres VARIATIONS 1000 LINK tf_postgres)
+    tf_fuzz(postgres VARIATIONS 1000 LINK tf_postgres PkgConfig::LIBPQ)
 endif()
 tf_fuzz(proxy LINK tf_paths)
 tf_fuzz(udp_exchange LINK tf_handshake)

@@ -90,6 +90,8 @@ static void check_url(tf_slice in)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    char why[TF_WHY_MAX];
+    TF_ASSERT(tf_libpq_load(why) == TF_OK);
     if (size > 0) {
         check_replica(tf_slice_of(data, size));
         check_page(tf_slice_of(data, size));

@@ -322,4 +322,13 @@ def test_long_snapshot_is_reported(world, start):
     assert len(relay.events("store_slowed")) == 1
 
 
+def test_only_a_postgres_store_needs_libpq(world: lib.World) -> None:
+    postgres.require_support()
+    world.env["LD_LIBRARY_PATH"] = os.path.dirname(world.write("libpq.so.5", "not a library"))
+    world.pub(world.relay().uri, "c", "x").succeeds()
+    url = "postgresql://user@%2Fnonexistent/database"
+    _, err = world.twofold("relay", "--listen", "127.0.0.1:0", "--store", url).ends(lib.USAGE)
+    assert "PostgreSQL needs libpq 14 or later" in err and "libpq.so.5" in err, err
+
+
 lib.main(globals())

@@ -51,8 +51,10 @@ def install(world, name, packages, *libraries):
         if not os.path.lexists(os.path.join(folder, os.path.basename(library))):
             os.symlink(library, os.path.join(folder, os.path.basename(library)))
     world.env.update(LD_LIBRARY_PATH=folder, TF_QUICK="1", TF_LONG="", CK_FORK="no")
-    with open(f"/proc/{world.relay().process.pid}/maps", encoding="utf-8") as file:
-        loaded = {line.split(maxsplit=5)[-1].strip() for line in file}
+    url = "postgresql://user@%2Fnonexistent/database"  # libpq is loaded only for such a store
+    relay = world.twofold("relay", "--listen", "127.0.0.1:0", "--store", url, env={"LD_DEBUG": "libs"})
+    relay.wait()
+    loaded = {os.path.realpath(path) for path in re.findall(r"calling init: (.*)", relay.err.text())}
     for library in libraries:
         assert os.path.realpath(os.path.join(prefix, "lib", library)) in loaded, f"{library} is not from {prefix}"
 

@@ -190,8 +190,10 @@ tf_library(tf_store_suite
 tf_unit_test(test_node_store_memory tf_store_suite tf_node)
 tf_unit_test(test_node_store_disk tf_store_suite tf_node)
 if(TARGET PkgConfig::LIBPQ) # needs a server, so a script of tests/integration runs it
-    tf_program(test_node_store_postgres SOURCES test_node_store_postgres.c LINK tf_store_suite tf_postgres)
-    tf_program(test_fleet_registry_postgres SOURCES test_fleet_registry_postgres.c LINK tf_store_suite tf_postgres)
+    tf_program(test_node_store_postgres SOURCES test_node_store_postgres.c
+               LINK tf_store_suite tf_postgres PkgConfig::LIBPQ)
+    tf_program(test_fleet_registry_postgres SOURCES test_fleet_registry_postgres.c
+               LINK tf_store_suite tf_postgres PkgConfig::LIBPQ)
 endif()
 tf_unit_test(test_node_store_crash tf_lossy_files)
 tf_unit_test(test_node_store_disk_faults tf_lossy_files)

@@ -12,6 +12,7 @@ static char why[TF_WHY_MAX];
 static uint64_t sql(const char *statement)
 {
     PGresult *result = NULL;
+    ck_assert_msg(tf_libpq_load(why) == TF_OK, "%s", why);
     PGconn *conn = tf_pg_connect(getenv("TF_POSTGRES_URL"), why);
     ck_assert_msg(conn != NULL && tf_pg_run(conn, statement, NULL, &result, why) == TF_OK, "%s", why);
     uint64_t value = tf_pg_scalar(result);

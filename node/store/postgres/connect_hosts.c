@@ -124,7 +124,7 @@ static PGconn *log_in(const search *s, size_t host, const char *target_name)
     const bool is_written = ferror(out) == 0;
     PGconn *conn = NULL;
     if (fclose(out) == 0 && is_written && text != NULL) {
-        conn = PQconnectdb(text);
+        conn = tf_libpq.connectdb(text);
         explicit_bzero(text, len); /* it may have a password */
     }
     free(text);
@@ -135,8 +135,8 @@ static PGconn *log_in(const search *s, size_t host, const char *target_name)
 static PQconninfoOption *resolve_options(const search *s)
 {
     PGconn *conn = log_in(s, 0, "none");
-    PQconninfoOption *options = PQconninfo(conn);
-    PQfinish(conn);
+    PQconninfoOption *options = tf_libpq.conninfo(conn);
+    tf_libpq.finish(conn);
     return options;
 }
 
@@ -152,22 +152,23 @@ static tf_time answer_deadline(const search *s)
 /* True: PQgetResult will not wait. It also reports a connection that has failed. */
 static bool await_result(PGconn *conn, tf_time deadline)
 {
-    while (PQconsumeInput(conn) == 1 && PQisBusy(conn) == 1) {
+    while (tf_libpq.consumeInput(conn) == 1 && tf_libpq.isBusy(conn) == 1) {
         if (tf_edge_now() >= deadline) {
             return false;
         }
-        (void)poll(&(struct pollfd){.fd = PQsocket(conn), .events = POLLIN}, 1, POLL_MS);
+        (void)poll(&(struct pollfd){.fd = tf_libpq.socket(conn), .events = POLLIN}, 1, POLL_MS);
     }
     return true;
 }
 
 static tf_err check_answer(const search *s, const PGconn *conn, const PGresult *answer, char why[TF_WHY_MAX])
 {
-    if (PQntuples(answer) != 1 || PQnfields(answer) != 1) {
+    if (tf_libpq.ntuples(answer) != 1 || tf_libpq.nfields(answer) != 1) {
         return tf_pg_explain(conn, answer, why);
     }
-    if (strcmp(PQgetvalue(answer, 0, 0), "t") != 0) {
-        return tf_why(why, TF_PG_PREFIX "%s, port %s: %s", PQhost(conn), PQport(conn), s->target->refusal);
+    if (strcmp(tf_libpq.getvalue(answer, 0, 0), "t") != 0) {
+        return tf_why(why, TF_PG_PREFIX "%s, port %s: %s", tf_libpq.host(conn), tf_libpq.port(conn),
+                      s->target->refusal);
     }
     return TF_OK;
 }
@@ -175,21 +176,22 @@ static tf_err check_answer(const search *s, const PGconn *conn, const PGresult *
 static tf_err check_server(const search *s, PGconn *conn, char why[TF_WHY_MAX])
 {
     const tf_time deadline = answer_deadline(s);
-    if (PQsendQuery(conn, s->target->sql) != 1) {
+    if (tf_libpq.sendQuery(conn, s->target->sql) != 1) {
         return tf_pg_explain(conn, NULL, why);
     }
     while (await_result(conn, deadline)) {
-        PGresult *answer = PQgetResult(conn);
+        PGresult *answer = tf_libpq.getResult(conn);
         if (answer == NULL) {
             return TF_OK;
         }
         const tf_err err = check_answer(s, conn, answer, why);
-        PQclear(answer);
+        tf_libpq.clear(answer);
         if (err != TF_OK) {
             return err;
         }
     }
-    return tf_why(why, TF_PG_PREFIX "%s, port %s: no answer within connect_timeout", PQhost(conn), PQport(conn));
+    return tf_why(why, TF_PG_PREFIX "%s, port %s: no answer within connect_timeout", tf_libpq.host(conn),
+                  tf_libpq.port(conn));
 }
 
 static void ignore_notice(void *ctx, const char *text)
@@ -200,13 +202,13 @@ static void ignore_notice(void *ctx, const char *text)
 static PGconn *try_host(const search *s, size_t host, char why[TF_WHY_MAX])
 {
     PGconn *conn = log_in(s, host, s->target != NULL ? "any" : value_of(s->given, TARGET_OPTION));
-    tf_err err = PQstatus(conn) == CONNECTION_OK ? TF_OK : tf_pg_explain(conn, NULL, why);
-    (void)PQsetNoticeProcessor(conn, ignore_notice, NULL);
+    tf_err err = tf_libpq.status(conn) == CONNECTION_OK ? TF_OK : tf_pg_explain(conn, NULL, why);
+    (void)tf_libpq.setNoticeProcessor(conn, ignore_notice, NULL);
     if (err == TF_OK && s->target != NULL) {
         err = check_server(s, conn, why);
     }
     if (err != TF_OK) {
-        PQfinish(conn);
+        tf_libpq.finish(conn);
         return NULL;
     }
     return conn;
@@ -238,7 +240,7 @@ static PGconn *try_hosts(const search *s, char why[TF_WHY_MAX])
 PGconn *tf_pg_connect(const char *url, char why[TF_WHY_MAX])
 {
     PGconn *conn = NULL;
-    search s = {.given = PQconninfoParse(url, NULL), .count = 1};
+    search s = {.given = tf_libpq.conninfoParse(url, NULL), .count = 1};
     s.effective = s.given != NULL ? resolve_options(&s) : NULL;
     if (s.effective == NULL) {
         (void)tf_why_failed(TF_ERR_NOMEM, "PostgreSQL", why);
@@ -247,7 +249,7 @@ PGconn *tf_pg_connect(const char *url, char why[TF_WHY_MAX])
         s.count = s.target != NULL ? count_hosts(s.effective) : 1;
         conn = try_hosts(&s, why);
     }
-    PQconninfoFree(s.given);
-    PQconninfoFree(s.effective);
+    tf_libpq.conninfoFree(s.given);
+    tf_libpq.conninfoFree(s.effective);
     return conn;
 }

@@ -131,7 +131,7 @@ static tf_err insert_keys(work *w)
                   "RETURNING 1) SELECT count(*) FROM added",
                   &w->keys, &added, w->why);
     w->copy->keys += tf_pg_scalar(added);
-    PQclear(added);
+    tf_libpq.clear(added);
     return err;
 }
 
@@ -248,7 +248,7 @@ static tf_err add_channel(work *w, const tf_store_channel *channel, uint64_t *id
                   "ON CONFLICT DO NOTHING RETURNING id",
                   &w->args, &added, w->why);
     *id = tf_pg_scalar(added);
-    PQclear(added);
+    tf_libpq.clear(added);
     if (err != TF_OK || *id != 0 || tf_slice_has_prefix(channel->name, tf_slice_str(TF_BROKERS_TABLE))) {
         return err;
     }
@@ -348,7 +348,7 @@ static void on_notice(void *ctx, const PGresult *notice)
 
 static tf_err commit(work *w)
 {
-    (void)PQsetNoticeReceiver(w->conn, on_notice, w);
+    (void)tf_libpq.setNoticeReceiver(w->conn, on_notice, w);
     tf_err err = tf_pg_run(w->conn, TF_PG_DURABLE_SQL, NULL, NULL, w->why);
     err = err == TF_OK ? tf_pg_run(w->conn, "COMMIT", NULL, NULL, w->why) : err;
     if (w->is_unreplicated) {
@@ -368,7 +368,7 @@ static tf_err merge_pattern_shard(work *w, const tf_store_channel *shard)
     tf_err err = tf_pg_run(w->conn, "SELECT seq FROM twofold.create_channel(encode($2, 'escape'), $1)", &w->args,
                            &found, w->why);
     uint64_t id = tf_pg_scalar(found);
-    PQclear(found);
+    tf_libpq.clear(found);
     return err == TF_OK ? copy_cursors(w, shard, id) : err;
 }
 
@@ -415,6 +415,9 @@ static tf_err copy_all(work *w)
 
 tf_err tf_postgres_copy_store(tf_postgres_copy *copy, char why[TF_WHY_MAX])
 {
+    if (tf_libpq_load(why) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
     work w = {.copy = copy, .why = why};
     tf_pg_schema schema = {0};
     tf_map_init(&w.ids, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
@@ -425,7 +428,7 @@ tf_err tf_postgres_copy_store(tf_postgres_copy *copy, char why[TF_WHY_MAX])
     }
     err = err == TF_OK ? copy_all(&w) : err;
     memcpy(copy->store_id, schema.id, sizeof(schema.id));
-    PQfinish(w.conn);
+    tf_libpq.finish(w.conn);
     tf_pg_args_clear(&w.args);
     tf_pg_args_clear(&w.keys);
     tf_map_clear(&w.ids);

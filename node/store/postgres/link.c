@@ -1,6 +1,5 @@
 #include "node/store/postgres/link.h"
 
-#include <dlfcn.h>
 #include <stdio.h>
 #include <sys/epoll.h>
 
@@ -9,7 +8,7 @@
 static bool watch(tf_pg_link *link, int operation)
 {
     struct epoll_event event = {.events = link->is_writing ? EPOLLIN | EPOLLOUT : EPOLLIN, .data.ptr = link};
-    return epoll_ctl(link->epoll, operation, PQsocket(link->conn), &event) == 0;
+    return epoll_ctl(link->epoll, operation, tf_libpq.socket(link->conn), &event) == 0;
 }
 
 static void on_notice(void *ctx, const PGresult *notice)
@@ -20,35 +19,24 @@ static void on_notice(void *ctx, const PGresult *notice)
     }
 }
 
-/* libpq may use another version of OpenSSL than this program, so the function is looked up through libpq. */
-static void find_ssl_pending(tf_pg_link *link)
-{
-    void *libpq = dlopen("libpq.so.5", RTLD_LAZY | RTLD_NOLOAD);
-    void *function = dlsym(libpq != NULL ? libpq : RTLD_DEFAULT, "SSL_pending");
-    memcpy((void *)&link->ssl_pending, (const void *)&function, sizeof(function));
-    if (libpq != NULL) {
-        (void)dlclose(libpq);
-    }
-}
-
 void tf_pg_link_open(tf_pg_link *link, PGconn *conn, int epoll)
 {
     *link = (tf_pg_link){.conn = conn, .epoll = epoll};
-    find_ssl_pending(link);
-    (void)PQsetNoticeReceiver(conn, on_notice, link);
-    link->failed = PQsetnonblocking(conn, 1) != 0 || PQenterPipelineMode(conn) != 1 || !watch(link, EPOLL_CTL_ADD);
+    (void)tf_libpq.setNoticeReceiver(conn, on_notice, link);
+    link->failed =
+        tf_libpq.setnonblocking(conn, 1) != 0 || tf_libpq.enterPipelineMode(conn) != 1 || !watch(link, EPOLL_CTL_ADD);
 }
 
 void tf_pg_link_close(tf_pg_link *link)
 {
     tf_pg_link_end_job(link);
-    PQfinish(link->conn); /* closing the socket takes it out of the epoll set */
+    tf_libpq.finish(link->conn); /* closing the socket takes it out of the epoll set */
     *link = (tf_pg_link){0};
 }
 
 static void flush(tf_pg_link *link)
 {
-    int status = PQflush(link->conn);
+    int status = tf_libpq.flush(link->conn);
     link->failed = link->failed || status < 0;
     if (!link->failed && link->is_writing != (status == 1)) {
         link->is_writing = status == 1;
@@ -61,7 +49,7 @@ static void end_statement(tf_pg_link *link, bool is_queued)
     TF_ASSERT(link->sent < TF_PG_JOB_MAX);
     link->since = tf_edge_now();
     link->sent++;
-    link->failed = link->failed || !is_queued || PQpipelineSync(link->conn) != 1;
+    link->failed = link->failed || !is_queued || tf_libpq.pipelineSync(link->conn) != 1;
     flush(link);
 }
 
@@ -91,23 +79,23 @@ void tf_pg_link_send_prepared(tf_pg_link *link, const char *sql, const tf_pg_arg
 static void take_result(tf_pg_link *link, PGresult *result)
 {
     PGresult **place = &link->results[link->ended];
-    if (PQresultStatus(result) == PGRES_PIPELINE_SYNC) {
+    if (tf_libpq.resultStatus(result) == PGRES_PIPELINE_SYNC) {
         link->failed = link->failed || *place == NULL;
         link->ended++;
     } else if (*place == NULL || tf_pg_succeeded(*place)) {
-        PQclear(*place);
+        tf_libpq.clear(*place);
         *place = result;
         return;
     }
-    PQclear(result);
+    tf_libpq.clear(result);
 }
 
 /* Some versions of libpq leave the end of a large TLS record in OpenSSL, where epoll cannot see it. */
 static bool consume(const tf_pg_link *link)
 {
-    while (PQconsumeInput(link->conn) == 1) {
-        const void *ssl = PQsslStruct(link->conn, "OpenSSL");
-        if (ssl == NULL || link->ssl_pending == NULL || link->ssl_pending(ssl) == 0) {
+    while (tf_libpq.consumeInput(link->conn) == 1) {
+        const void *ssl = tf_libpq.sslStruct(link->conn, "OpenSSL");
+        if (ssl == NULL || tf_libpq.ssl_pending == NULL || tf_libpq.ssl_pending(ssl) == 0) {
             return true;
         }
     }
@@ -119,15 +107,15 @@ void tf_pg_link_pump(tf_pg_link *link)
     flush(link);
     link->failed = !consume(link) || link->failed;
     /* One NULL separates the results of two statements; a second one means that libpq has no more. */
-    for (unsigned nulls = 0;
-         link->ended < link->sent && nulls < 2 && PQisBusy(link->conn) == 0 && PQstatus(link->conn) == CONNECTION_OK;) {
-        PGresult *result = PQgetResult(link->conn);
+    for (unsigned nulls = 0; link->ended < link->sent && nulls < 2 && tf_libpq.isBusy(link->conn) == 0 &&
+                             tf_libpq.status(link->conn) == CONNECTION_OK;) {
+        PGresult *result = tf_libpq.getResult(link->conn);
         nulls = result == NULL ? nulls + 1 : 0;
         if (result != NULL) {
             take_result(link, result);
         }
     }
-    link->failed = link->failed || PQstatus(link->conn) != CONNECTION_OK;
+    link->failed = link->failed || tf_libpq.status(link->conn) != CONNECTION_OK;
 }
 
 bool tf_pg_link_is_done(const tf_pg_link *link)
@@ -138,7 +126,7 @@ bool tf_pg_link_is_done(const tf_pg_link *link)
 void tf_pg_link_end_job(tf_pg_link *link)
 {
     for (size_t i = 0; i < link->sent; i++) {
-        PQclear(link->results[i]);
+        tf_libpq.clear(link->results[i]);
         link->results[i] = NULL;
     }
     link->sent = link->ended = 0;

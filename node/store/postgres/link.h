@@ -14,7 +14,6 @@ typedef struct tf_pg_link {
     size_t sent;   /* statements of the job; 0: idle */
     size_t ended;  /* those whose transaction has ended */
     tf_time since; /* when the job was sent */
-    int (*ssl_pending)(const void *ssl);
     bool is_writing;
     bool failed;
     bool is_unreplicated; /* it failed because a commit stopped waiting for the standby */

@@ -21,9 +21,9 @@
 
 static void drop(tf_pg_reads *reads, tf_pg_question *q)
 {
-    reads->bytes -= q->answer != NULL ? PQresultMemorySize(q->answer) : 0;
+    reads->bytes -= q->answer != NULL ? tf_libpq.resultMemorySize(q->answer) : 0;
     reads->open_count -= q->stage == TF_PG_WANTED || q->stage == TF_PG_ASKED;
-    PQclear(q->answer);
+    tf_libpq.clear(q->answer);
     *q = (tf_pg_question){0};
 }
 
@@ -160,7 +160,7 @@ bool tf_pg_reads_take(tf_pg_reads *reads, tf_pg_link *link)
         q->covered = q->kind == TF_PG_PAGE ? consecutive_rows(q) : 0;
         q->used = ++reads->uses;
         reads->open_count--;
-        reads->bytes += PQresultMemorySize(q->answer);
+        reads->bytes += tf_libpq.resultMemorySize(q->answer);
     }
     reads->asked_count = 0;
     for (tf_pg_question *q; reads->bytes > CACHE_BYTES && (q = oldest(reads, TF_PG_ANSWERED)) != NULL;) {

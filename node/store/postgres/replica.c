@@ -50,7 +50,7 @@ void tf_pg_replica_clear(tf_pg_replica *replica)
 {
     tf_catalog_clear(&replica->catalog);
     tf_catalog_clear(&replica->replaced);
-    PQclear(replica->changes);
+    tf_libpq.clear(replica->changes);
 }
 
 void tf_pg_replica_ask(const tf_pg_replica *replica, bool all, bool notify, tf_pg_args *args)
@@ -145,7 +145,7 @@ static void swap_catalogs(tf_pg_replica *replica)
 
 tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all)
 {
-    int rows = PQntuples(*result);
+    int rows = tf_libpq.ntuples(*result);
     change head = change_at(*result, 0);
     if (!all && head.state.timestamp_ms - replica->clock_ms > STALE_MS) {
         return TF_ERR_TIMEOUT;
@@ -177,7 +177,7 @@ tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all)
         tf_catalog_clear(&replica->replaced);
         replica->bytes = bytes;
     }
-    PQclear(replica->changes);
+    tf_libpq.clear(replica->changes);
     replica->changes = *result;
     *result = NULL;
     replica->reported = 1;
@@ -222,7 +222,7 @@ bool tf_pg_replica_changed_next(tf_pg_replica *replica, tf_slice *name, bool *is
 
 bool tf_pg_replica_changed_hidden_next(tf_pg_replica *replica, tf_slice *name)
 {
-    while (replica->searched < PQntuples(replica->changes)) {
+    while (replica->searched < tf_libpq.ntuples(replica->changes)) {
         const change c = change_at(replica->changes, replica->searched++);
         const bool is_hidden = c.part == PART_CURSOR && tf_node_id_eq(&c.owner, &(tf_node_id){{0}});
         const tf_catalog_channel *channel = is_hidden ? tf_catalog_by_number(&replica->catalog, c.state.number) : NULL;

@@ -129,24 +129,24 @@ bool tf_pg_send(PGconn *conn, const char *sql, const tf_pg_args *args)
 {
     parameters p;
     return get_parameters(args, &p) &&
-           PQsendQueryParams(conn, sql, p.count, p.types, p.values, p.lengths, p.formats, 1) == 1;
+           tf_libpq.sendQueryParams(conn, sql, p.count, p.types, p.values, p.lengths, p.formats, 1) == 1;
 }
 
 bool tf_pg_send_named(PGconn *conn, const char *name, const char *sql, const tf_pg_args *args)
 {
     parameters p;
-    return get_parameters(args, &p) && (sql == NULL || PQsendPrepare(conn, name, sql, p.count, p.types) == 1) &&
-           PQsendQueryPrepared(conn, name, p.count, p.values, p.lengths, p.formats, 1) == 1;
+    return get_parameters(args, &p) && (sql == NULL || tf_libpq.sendPrepare(conn, name, sql, p.count, p.types) == 1) &&
+           tf_libpq.sendQueryPrepared(conn, name, p.count, p.values, p.lengths, p.formats, 1) == 1;
 }
 
 tf_slice tf_pg_get_bytes(tf_pg_row *row)
 {
     int column = row->column++;
-    if (row->index >= PQntuples(row->result) || column >= PQnfields(row->result)) {
+    if (row->index >= tf_libpq.ntuples(row->result) || column >= tf_libpq.nfields(row->result)) {
         return (tf_slice){NULL, 0};
     }
-    return tf_slice_of(PQgetvalue(row->result, row->index, column),
-                       (size_t)PQgetlength(row->result, row->index, column));
+    return tf_slice_of(tf_libpq.getvalue(row->result, row->index, column),
+                       (size_t)tf_libpq.getlength(row->result, row->index, column));
 }
 
 uint64_t tf_pg_get(tf_pg_row *row)
@@ -176,5 +176,5 @@ uint64_t tf_pg_scalar(const PGresult *result)
 
 bool tf_pg_succeeded(const PGresult *result)
 {
-    return PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK;
+    return tf_libpq.resultStatus(result) == PGRES_TUPLES_OK || tf_libpq.resultStatus(result) == PGRES_COMMAND_OK;
 }

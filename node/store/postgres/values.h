@@ -2,8 +2,7 @@
 #ifndef TF_NODE_STORE_POSTGRES_VALUES_H
 #define TF_NODE_STORE_POSTGRES_VALUES_H
 
-#include <libpq-fe.h>
-
+#include "node/store/postgres/libpq.h"
 #include "proto/types.h"
 
 #define TF_PG_ARGS_MAX 29u
