@@ -5,7 +5,7 @@
 #include "node/hub/port.h"
 
 #define TF_HUB_GROUP_OPS 512u        /* of one group for the store */
-#define TF_HUB_GROUP_OPS_LARGE 4096u /* fewer syncs while a mirror catches up, and for deferred sends */
+#define TF_HUB_GROUP_OPS_LARGE 4096u /* fewer syncs on a slow disk, for a mirror, and for deferred sends */
 
 bool tf_hub_commit_init(tf_hub *hub);
 void tf_hub_commit_free(tf_hub *hub);

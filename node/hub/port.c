@@ -114,6 +114,7 @@ void tf_port_free(tf_port *port)
     tf_hub_feeds_free(port);
     tf_hub_reads_clear(port);
     tf_hub_waiters_clear(port);
+    tf_hub_pace_port_closed(port);
     tf_hub_origins_free(port);
     tf_hub_pushes_clear(port);
     tf_hub_ports_clear(port);

@@ -142,6 +142,7 @@ tf_unit_test(test_node_clock_history tf_node)
 tf_unit_test(test_node_hub_slow tf_node)
 tf_unit_test(test_node_hub_window tf_node)
 tf_unit_test(test_node_hub_pace tf_node)
+tf_unit_test(test_node_hub_refill tf_node)
 # Again, where many names, origins or guards have the same hash.
 foreach(name test_node_hub test_node_hub_names test_node_hub_relay test_node_hub_window)
     tf_program(${name}_collide SOURCES ${name}.c poor_hash.c LINK tf_support tf_node PkgConfig::CHECK)

@@ -1,9 +1,10 @@
-/* Which changes wait for the next commit at a hub with many connections. */
+/* Which changes wait for the next commit at a hub with many connections, or with a slow disk. */
 #include "node/base/bridge_id.h"
+#include "node/hub/hub_commit.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/raw_room.h"
 
-enum { PAUSE_MS = 300, SPAN_MS = TF_HUB_PACE_SPAN / TF_MS };
+enum { PAUSE_MS = 300, SYNC_MS = 20, SPAN_MS = TF_HUB_PACE_SPAN / TF_MS };
 
 static tf_local push(setup *s, uint64_t seq)
 {
@@ -149,6 +150,130 @@ START_TEST(cursor_waits_only_if_its_subscriber_keeps_up)
 }
 END_TEST
 
+static void send_many(raw_peer *raw, unsigned count, size_t bytes)
+{
+    static const uint8_t body[TF_BODY_MAX];
+    static unsigned number;
+    for (unsigned i = 0; i < count; i++) {
+        char id[32];
+        (void)snprintf(id, sizeof(id), "m-%u", number++);
+        (void)raw_send_origin(raw, id, tf_slice_of(body, bytes), NULL);
+        raw_settle(raw);
+    }
+}
+
+static void finish_commit(setup *s, unsigned ms)
+{
+    world_pass(&s->w, ms);
+    ck_assert(stub_release(&s->node->stub));
+    raw_settle(s->raw);
+}
+
+static size_t group_size(const setup *s)
+{
+    return s->node->stub.group == NULL ? 0 : s->node->stub.group->count;
+}
+
+/* `raw` replaces its window of 8 at once after each commit. The store is left with a whole window. */
+static void begin_prompt(setup *s, const tf_hub_config *config)
+{
+    begin_with(s, config);
+    s->other = in_room(s, 12);
+    raw_open(s->other, "other");
+    s->node->stub.hold = true;
+    send_many(s->raw, 8, 1);
+    for (unsigned i = 0; i < 16; i++) {
+        const unsigned acked = (unsigned)group_size(s);
+        finish_commit(s, SYNC_MS);
+        send_many(s->raw, acked, 1);
+    }
+    ck_assert_uint_eq(group_size(s), 8);
+}
+
+static void end_held(setup *s)
+{
+    (void)stub_release(&s->node->stub);
+    end(s);
+}
+
+START_TEST(slow_commit_waits_for_a_prompt_sender_up_to_half_a_sync)
+{
+    setup s;
+    begin_prompt(&s, NULL);
+    finish_commit(&s, SYNC_MS);
+    send_many(s.raw, 7, 1);
+    ck_assert_uint_le(tf_hub_deadline(s.node->hub), s.w.now + SYNC_MS * TF_MS / 2);
+    world_pass(&s.w, SYNC_MS / 2 - 1);
+    ck_assert_uint_eq(group_size(&s), 0);
+    world_pass(&s.w, 1);
+    ck_assert_uint_eq(group_size(&s), 7);
+    end_held(&s);
+}
+END_TEST
+
+START_TEST(high_priority_and_backlog_do_not_wait_for_a_prompt_sender)
+{
+    const struct {
+        tf_priority priority;
+        unsigned count;
+        size_t bytes;
+        bool waits;
+    } rows[] = {
+        {TF_PRIORITY_NORMAL, 1, 1, true}, {TF_PRIORITY_HIGH, 1, 1, false}, {TF_PRIORITY_NORMAL, 20, 60000, false}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        for (unsigned during_commit = 0; during_commit < 2; during_commit++) {
+            setup s;
+            tf_traffic_rule rule = {tf_slice_str("other"), {.priority = rows[i].priority}, .has_priority = true};
+            const tf_traffic_rules rules = {.list = &rule, .count = 1};
+            begin_prompt(&s, &(tf_hub_config){.traffic = &rules});
+            send_many(s.other, during_commit ? rows[i].count : 0, rows[i].bytes);
+            finish_commit(&s, SYNC_MS);
+            send_many(s.other, during_commit ? 0 : rows[i].count, rows[i].bytes);
+            ck_assert_msg((group_size(&s) == 0) == rows[i].waits, "row %zu", i);
+            end_held(&s);
+        }
+    }
+}
+END_TEST
+
+START_TEST(commit_does_not_wait_for_a_sender_that_leaves_or_asks_for_another_change)
+{
+    for (unsigned leaves = 0; leaves < 2; leaves++) {
+        setup s;
+        raw_args args;
+        begin_prompt(&s, NULL);
+        finish_commit(&s, SYNC_MS);
+        send_many(s.other, 1, 1);
+        ck_assert_uint_eq(group_size(&s), 0);
+        if (leaves) {
+            world_disconnect(&s.w, raw_pair(s.raw));
+        } else {
+            tf_args_open_write(raw_begin(&args), &(tf_args_open){.channel = tf_slice_str("new")});
+            (void)raw_ask(s.raw, raw_root(s.raw), "open", &args);
+        }
+        raw_settle(s.other);
+        ck_assert_uint_gt(group_size(&s), 0);
+        end_held(&s);
+    }
+}
+END_TEST
+
+START_TEST(groups_are_large_only_while_commits_are_slow)
+{
+    enum { COUNT = TF_HUB_GROUP_OPS + 1 };
+    setup s;
+    begin_prompt(&s, &(tf_hub_config){.max_in_flight = 2 * COUNT});
+    send_many(s.other, COUNT, 1);
+    finish_commit(&s, SYNC_MS);
+    world_pass(&s.w, 1);
+    ck_assert_uint_eq(group_size(&s), COUNT);
+    send_many(s.other, COUNT, 1);
+    finish_commit(&s, 0);
+    ck_assert_uint_eq(group_size(&s), TF_HUB_GROUP_OPS);
+    end_held(&s);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {lone_push_waits_only_after_a_recent_commit,
@@ -156,6 +281,10 @@ int main(void)
                                   wait_depends_on_priority_crowd_and_store,
                                   cursor_waits_only_if_its_subscriber_keeps_up,
                                   push_that_is_or_may_be_urgent_at_its_sender_never_waits,
+                                  slow_commit_waits_for_a_prompt_sender_up_to_half_a_sync,
+                                  high_priority_and_backlog_do_not_wait_for_a_prompt_sender,
+                                  commit_does_not_wait_for_a_sender_that_leaves_or_asks_for_another_change,
+                                  groups_are_large_only_while_commits_are_slow,
                                   NULL};
     return tf_test_run("node/hub pace", tests);
 }
