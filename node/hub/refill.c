@@ -2,6 +2,7 @@
 
 /* With a faster sync, two groups that overlap with the senders' work do as well as one. */
 #define SLOW_SYNC TF_MS
+#define WAIT_MAX (50 * TF_MS) /* a disk that has stalled may be fast again */
 /* A fast disk takes up to this long for a large group. Waiting would not save that time. */
 #define CHANGES_PER_MS 500u
 #define BYTES_PER_MS 500000u
@@ -11,7 +12,7 @@
 
 static tf_time longest_wait(const tf_refill *refill)
 {
-    return refill->gain / 2;
+    return tf_time_min(refill->gain / 2, WAIT_MAX);
 }
 
 void tf_refill_commit_ended(tf_refill *refill, tf_time now, tf_time duration, size_t changes, size_t bytes)

@@ -200,10 +200,26 @@ START_TEST(wait_is_bounded_and_stops_after_two_misses)
 }
 END_TEST
 
+START_TEST(wait_stays_short_after_the_disk_has_stalled)
+{
+    tf_refill refill = {0};
+    tf_refill_sender s = {0};
+    for (unsigned i = 0; i < 10; i++) {
+        tf_refill_sent(&refill, &s, refill.ended_at);
+        tf_refill_commit_ended(&refill, refill.ended_at + 30 * TF_SECOND, 30 * TF_SECOND, 1, 0);
+        tf_refill_acked(&refill, &s);
+    }
+    ck_assert_uint_eq(tf_refill_wait_until(&refill, 1), refill.ended_at + 50 * TF_MS);
+}
+END_TEST
+
 int main(void)
 {
-    const TTest *const tests[] = {
-        prompt_senders_commit_their_windows_with_one_sync, nothing_waits_on_a_fast_disk_or_for_a_lone_or_distant_sender,
-        paced_senders_keep_their_mean_delay, wait_is_bounded_and_stops_after_two_misses, NULL};
+    const TTest *const tests[] = {prompt_senders_commit_their_windows_with_one_sync,
+                                  nothing_waits_on_a_fast_disk_or_for_a_lone_or_distant_sender,
+                                  paced_senders_keep_their_mean_delay,
+                                  wait_is_bounded_and_stops_after_two_misses,
+                                  wait_stays_short_after_the_disk_has_stalled,
+                                  NULL};
     return tf_test_run("node/hub refill", tests);
 }
