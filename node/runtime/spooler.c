@@ -241,12 +241,17 @@ static tf_traffic load_traffic(const tf_spool_part *part)
     tf_file *file = NULL;
     char text[4] = "";
     size_t len = 0;
-    if (stats_of(part).waiting == 0) {
-        (void)files.table->remove(files.ctx, TRAFFIC_FILE);
-    } else if (tf_files_open(&files, TRAFFIC_FILE, TF_FILE_READ, &file) == TF_OK) {
+    const bool is_empty = stats_of(part).waiting == 0;
+    const tf_err err = is_empty ? files.table->remove(files.ctx, TRAFFIC_FILE)
+                                : tf_files_open(&files, TRAFFIC_FILE, TF_FILE_READ, &file);
+    if (err != TF_OK) {
+        return (tf_traffic){0};
+    }
+    if (!is_empty) {
         (void)tf_files_read(&files, file, 0, text, sizeof(text), &len);
         tf_files_close(&files, file);
     }
+    (void)files.table->sync_dir(files.ctx, ""); /* for the removal, or the rename of a process that was killed */
     if (len != sizeof(text) || text[0] < '0' || text[0] >= '0' + (int)TF_PRIORITY_COUNT) {
         return (tf_traffic){0};
     }

@@ -27,7 +27,7 @@
 
 typedef enum lane_state {
     EMPTY,
-    IDLE,    /* it has been empty for long, or since the start; see retire_if_empty */
+    IDLE,    /* it has been empty for long, or since the start; see retire_if_empty and load_lane */
     QUEUED,  /* it waits for a turn */
     SENDING, /* it has a turn */
     HELD,    /* by a refusal or by the disk, until `due` */
@@ -54,6 +54,7 @@ typedef struct lane {
     bool is_refused;    /* it is HELD, or will be at the end of its turn */
     bool has_published; /* in this process */
     bool has_reserve;   /* see tf_spool_keep_reserve */
+    bool is_kept;       /* that reserve is from the last run; see load_lane */
     bool is_in_doubt;   /* those that were refused may be stored */
     char name[TF_CHANNEL_NAME_MAX + 1];
 } lane;
@@ -77,6 +78,7 @@ struct tf_spools {
     bool has_waited;  /* for the lock, in vain */
     bool is_batching; /* see tf_spools_begin */
     lane *unsynced;   /* the lane of that batch */
+    bool has_kept;    /* some lane may have is_kept */
     bool wants_room;
     bool has_room;
     bool is_locked_out; /* the peer refuses this node, or is another one; reported */
@@ -378,15 +380,44 @@ static void retire_if_empty(tf_spools *spools, lane *l)
     }
 }
 
+/* An empty lane keeps the reserve that the last run has made, because a job tends to publish to the same channels again. */
 static tf_err load_lane(void *ctx, tf_slice name, const char *folder, char why[TF_WHY_MAX])
 {
-    (void)folder;
+    tf_spools *spools = ctx;
     lane *l = NULL;
-    const tf_err err = open_lane(ctx, name, &l, why);
-    if (err == TF_OK) {
-        retire_if_empty(ctx, l);
+    const tf_err err = open_lane(spools, name, &l, why);
+    if (err != TF_OK) {
+        return err;
     }
-    return err;
+    const bool has_reserve = l->has_reserve && !tf_spool_is_small(tf_spooler_in(&l->spooler));
+    if (has_reserve && !tf_spool_dir_may_lose_access(&spools->dir, folder)) {
+        review(spools, l);
+        spools->has_kept = l->is_kept = true;
+    } else {
+        retire_if_empty(spools, l);
+    }
+    return TF_OK;
+}
+
+static void retire_if_kept(tf_spools *spools, lane *l)
+{
+    if (l->is_kept && !l->has_published) {
+        l->is_kept = false; /* a lane that stays EMPTY moves to the end of that list, and is visited again */
+        retire_if_empty(spools, l);
+    }
+}
+
+/* Those reserves give way as soon as the program publishes to another channel. */
+static void retire_kept(tf_spools *spools, tf_slice published)
+{
+    if (!spools->has_kept) {
+        return;
+    }
+    const lane *l = find(spools, published);
+    if (l == NULL || l->state == IDLE) {
+        spools->has_kept = false;
+        each_in(spools, EMPTY, retire_if_kept);
+    }
 }
 
 static tf_err save_traffic(lane *l, tf_traffic traffic, char why[TF_WHY_MAX])
@@ -670,6 +701,7 @@ static tf_err put(tf_spools *spools, const tf_remote *channel, const tf_spool_me
         (void)tf_why(why, "it is full");
         return TF_ERR_AGAIN;
     }
+    retire_kept(spools, tf_remote_name(channel));
     tf_err err = open_lane(spools, tf_remote_name(channel), &l, why);
     if (err != TF_OK) {
         return usage_if_foreign(err);

@@ -4,6 +4,7 @@
 
 #include "node/base/list.h"
 #include "node/store/log/commit_log.h"
+#include "node/store/log/log_file.h"
 #include "proto/wire.h"
 
 #define SEGMENTS 256u                      /* that bytes_max is cut into, */
@@ -252,12 +253,14 @@ static void note_spooled(tf_spool *spool, bool durably)
     }
 }
 
-/* Counts the messages that are missing from the end of the log. New messages will reuse their numbers. */
+/* Counts the messages that are missing from the end of the log. New messages will reuse their numbers, so a segment that
+ * somebody has removed must not come back (L41). */
 static void check_end(tf_spool *spool)
 {
     tf_spool_progress *progress = &spool->state.progress;
     uint64_t end = progress->spooled > progress->sent_to ? progress->spooled : progress->sent_to;
     if (end > spool->durable) {
+        (void)spool->files.table->sync_dir(spool->files.ctx, TF_LOG_FOLDER);
         spool->damaged += end - spool->durable;
         progress->sent_to = progress->sent_to < spool->durable ? progress->sent_to : spool->durable;
     }

@@ -238,7 +238,8 @@ static bool add_relays(tf_spool_state *state, const tf_spool_owner *owner)
     return changed;
 }
 
-/* Writes in place: a torn write costs the owner, which the next open records again. */
+/* Writes in place: a torn write costs the owner, which the next open records again. The name of a new file is synced
+ * first, so that whoever finds a valid file need not sync it. */
 static tf_err write_owner(tf_spool_state *state, const tf_spool_owner *owner)
 {
     uint8_t blocks[3][BLOCK];
@@ -249,9 +250,9 @@ static tf_err write_owner(tf_spool_state *state, const tf_spool_owner *owner)
         progress_write(blocks[2], 0, &state->progress);
     }
     tf_slice bytes = tf_slice_of(blocks, state->has_progress ? BLOCK : sizeof(blocks));
-    tf_err err = tf_files_write(&state->files, state->file, 0, bytes);
-    err = err == TF_OK ? tf_files_sync(&state->files, state->file) : err;
-    return err == TF_OK ? state->files.table->sync_dir(state->files.ctx, "") : err;
+    tf_err err = state->has_progress ? TF_OK : state->files.table->sync_dir(state->files.ctx, "");
+    err = err == TF_OK ? tf_files_write(&state->files, state->file, 0, bytes) : err;
+    return err == TF_OK ? tf_files_sync(&state->files, state->file) : err;
 }
 
 static bool knows_relay(const tf_spool_state *state, const tf_spool_owner *owner)

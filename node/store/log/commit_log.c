@@ -32,22 +32,40 @@ static uint64_t bytes_max(const tf_commit_log_config *c)
     return wanted > least ? wanted : least;
 }
 
+/* A name that is seen is also there after a crash, and one that is gone does not come back. */
+static tf_err sync_names(const tf_files *files)
+{
+    tf_err err = files->table->sync_dir(files->ctx, "");
+    err = err == TF_OK ? files->table->sync_dir(files->ctx, TF_LOG_FOLDER) : err;
+    return err == TF_OK || err == TF_ERR_FULL ? err : TF_ERR_IO;
+}
+
+/* A group or a mark is written only to a segment whose name is durable (L41). */
+static bool are_names_durable(tf_log_contents found)
+{
+    for (size_t i = 0; i < found.count; i++) {
+        if (found.files[i].used == 0) {
+            return false;
+        }
+    }
+    return found.count > 0;
+}
+
 static tf_err start(tf_commit_log *log, uint64_t applied_lsn, char why[TF_WHY_MAX])
 {
     const tf_files *files = &log->config.files;
-    const tf_log_reader_config config = {.files = *files, .mem = log->config.mem, .from = applied_lsn};
+    const tf_log_reader_config config = {
+        .files = *files, .mem = log->config.mem, .from = applied_lsn, .syncs_sparingly = log->config.first_size != 0};
     tf_err err = files->table->make_dir(files->ctx, TF_LOG_FOLDER);
-    /* A name that is seen is also there after a crash, and one that is gone does not come back. */
-    if (err == TF_OK) {
-        err = files->table->sync_dir(files->ctx, "");
-    }
-    if (err == TF_OK) {
-        err = files->table->sync_dir(files->ctx, TF_LOG_FOLDER);
-    }
     if (err != TF_OK) {
         return err == TF_ERR_FULL ? err : TF_ERR_IO;
     }
-    return tf_log_reader_new(&log->reader, &config, why);
+    err = config.syncs_sparingly ? TF_OK : sync_names(files);
+    err = err == TF_OK ? tf_log_reader_new(&log->reader, &config, why) : err;
+    if (err == TF_OK && config.syncs_sparingly && !are_names_durable(tf_log_reader_contents(log->reader))) {
+        err = sync_names(files);
+    }
+    return err;
 }
 
 tf_err tf_commit_log_open(tf_commit_log **out, const tf_commit_log_config *config, uint64_t applied_lsn,
@@ -90,6 +108,7 @@ static tf_err add_file(tf_commit_log *log, const tf_log_file *file, uint64_t las
     tf_log_segment segment = {.number = file->number, .size = file->size, .last = file->last, .bad = !file->good};
     segment.is_held = err == TF_OK;
     segment.is_ready = file->last == 0 && file->good && file->size == log->config.segment_size && !segment.is_held;
+    segment.is_marked = segment.is_ready && file->used > 0;
     if (file->last > last) {
         segment.last = file->first > last ? 0 : last;
         segment.torn = log->torn_count + 1;
@@ -97,6 +116,21 @@ static tf_err add_file(tf_commit_log *log, const tf_log_file *file, uint64_t las
     err = tf_log_room_add(log, &segment);
     log->torn_count += err == TF_OK && segment.torn != 0 ? 1 : 0;
     return err;
+}
+
+/* Only an intact log is continued (L43). */
+static tf_log_tail find_tail(const tf_commit_log *log, tf_log_contents found)
+{
+    const bool is_intact = log->torn_count == 0 && log->report.damaged == 0 && log->report.unreadable == 0;
+    if (log->config.first_size == 0 || found.count == 0 || !is_intact) {
+        return (tf_log_tail){0};
+    }
+    const tf_log_file *file = &found.files[found.count - 1];
+    if (file->first == 0 || file->last != found.last) {
+        return (tf_log_tail){0};
+    }
+    return (tf_log_tail){
+        .number = file->number, .offset = file->used, .room = file->size - file->used, .has_remains = file->has_remains};
 }
 
 /* After an error, the next call continues with the file that failed. */
@@ -111,6 +145,7 @@ static tf_err finish_recovery(tf_commit_log *log)
     }
     log->next_lsn = found.last + 1;
     log->report = *tf_log_reader_report(log->reader);
+    log->tail = find_tail(log, found);
     tf_log_reader_free(log->reader);
     log->reader = NULL;
     return TF_ERR_CLOSED;
@@ -281,9 +316,26 @@ static bool enlarge(tf_commit_log *log, uint64_t span)
     return true;
 }
 
+/* Only the first group after the recovery can continue the last segment. */
+static bool move_to_tail(tf_commit_log *log, uint64_t span)
+{
+    tf_log_segment segment;
+    const tf_log_tail tail = log->tail;
+    log->tail = (tf_log_tail){0};
+    if (span > tail.room || !tf_log_room_take_tail(log, &tail, &segment)) {
+        return false;
+    }
+    log->current = segment;
+    log->offset = tail.offset;
+    return true;
+}
+
 /* If the disk has no room for another segment, the current one is left all the same, so that it can be freed. */
 static tf_err move_on(tf_commit_log *log, uint64_t span, bool frees_room)
 {
+    if (move_to_tail(log, span)) {
+        return TF_OK;
+    }
     tf_log_segment segment;
     tf_err err = tf_log_room_take(log, span, frees_room, &segment);
     if (err == TF_ERR_IO && log->error == EACCES && enlarge(log, span)) {

@@ -28,7 +28,7 @@ typedef struct tf_commit_log_config {
     const tf_rand *rand; /* used by open only: the key of a new log */
     uint64_t segment_size; /* 0: TF_LOG_SEGMENT_SIZE; from TF_LOG_SEGMENT_SIZE_MIN to .._MAX, a multiple of 4096 */
     uint64_t first_size;   /* unless 0, new segments grow from this size to segment_size, and none is prepared until then.
-                              Such a log needs no reserve, and is for one thread */
+                              Such a log needs no reserve, is for one thread, and opens with few syncs (L40 to L43) */
     uint64_t segments_max; /* bound of the log's files, in segments of segment_size, but never less than the reserve and
                               one largest group need; 0: TF_LOG_SEGMENTS; TF_LOG_SEGMENTS_MIN at least */
     uint64_t ahead;        /* segments that prepare keeps ready, besides one in reserve for groups that free room; 0: 1;
@@ -126,7 +126,7 @@ void tf_commit_log_set_bulk(tf_commit_log *log, bool is_bulk);
 /* True while prepare has something to do. */
 bool tf_commit_log_wants_prepare(tf_commit_log *log);
 /* Makes one segment ready (from a free one, or a new file) if reserve + ahead are not, or removes one free file that is
- * too many. Call it while wants_prepare. TF_OK; TF_ERR_AGAIN: the bound is met, something must be released first;
+ * too many, or marks a ready one (L42). Call it while wants_prepare. TF_OK; TF_ERR_AGAIN: the bound is met, something must be released first;
  * TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM: nothing was made; try again later. */
 TF_MUST_CHECK tf_err tf_commit_log_prepare(tf_commit_log *log);
 /* Lets a log with first_size prepare segments before it has grown, until it is shrunk with reserve_too. */

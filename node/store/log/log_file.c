@@ -178,6 +178,32 @@ tf_err tf_log_file_void(const tf_log_files *log, uint64_t number, uint64_t from)
     return err;
 }
 
+tf_err tf_log_file_clear(const tf_log_files *log, uint64_t number, uint64_t from, uint64_t size)
+{
+    static const uint8_t zeros[PIECE];
+    tf_file *file = NULL;
+    tf_err err = tf_log_file_open(log, number, TF_FILE_WRITE, &file);
+    for (uint64_t at = from, len = 0; err == TF_OK && at < size; at += len) {
+        len = PIECE - at % PIECE;
+        len = size - at < len ? size - at : len;
+        err = tf_files_write(&log->files, file, at, tf_slice_of(zeros, (size_t)len));
+    }
+    err = err == TF_OK ? tf_files_sync(&log->files, file) : err;
+    tf_files_close(&log->files, file);
+    return err;
+}
+
+void tf_log_file_mark_ready(const tf_log_files *log, uint64_t number)
+{
+    uint8_t block[TF_LOG_BLOCK] = {0};
+    tf_file *file = NULL;
+    tf_log_group_write(block, log->key, &(tf_log_group){.segment = number, .first = 1});
+    if (tf_log_file_open(log, number, TF_FILE_WRITE, &file) == TF_OK) {
+        (void)tf_files_write(&log->files, file, TF_LOG_SEGMENT_HEADER, tf_slice_of(block, sizeof(block)));
+        tf_files_close(&log->files, file);
+    }
+}
+
 /* -- the durable LSN ----------------------------------------------------------------------------------------------- */
 
 void tf_log_durable_write(const tf_files *files, tf_file **file, uint64_t key, uint64_t lsn)

@@ -41,6 +41,13 @@ TF_MUST_CHECK tf_err tf_log_file_renumber(const tf_log_files *log, uint64_t *num
  * durable after TF_OK. */
 TF_MUST_CHECK tf_err tf_log_file_void(const tf_log_files *log, uint64_t number, uint64_t from);
 
+/* Overwrites the bytes from the offset `from` to `size` with zeros; durable after TF_OK. */
+TF_MUST_CHECK tf_err tf_log_file_clear(const tf_log_files *log, uint64_t number, uint64_t from, uint64_t size);
+
+/* Records in a segment without groups that it and its name are durable (L42). It does not sync, and a failure only costs
+ * the next opening some syncs. */
+void tf_log_file_mark_ready(const tf_log_files *log, uint64_t number);
+
 /* Records that the log with this key is durable up to `lsn` (L36). It does not sync, and a failure only leaves the record
  * out of date. *file starts as NULL, and stays open for the next call. */
 void tf_log_durable_write(const tf_files *files, tf_file **file, uint64_t key, uint64_t lsn);

@@ -261,15 +261,11 @@ static tf_err make_room(tf_log_reader *reader, size_t size)
     return TF_OK;
 }
 
-/* Nothing was written behind the header yet. */
-static bool is_blank(const uint8_t *bytes, size_t size)
+/* True if the loaded file has only zeros from this offset on. */
+static bool is_blank(const tf_log_reader *reader, size_t from)
 {
-    for (size_t i = TF_LOG_SEGMENT_HEADER; i < size; i++) {
-        if (bytes[i] != 0) {
-            return false;
-        }
-    }
-    return true;
+    const uint8_t *bytes = reader->buffer;
+    return from >= reader->len || (bytes[from] == 0 && memcmp(bytes + from, bytes + from + 1, reader->len - from - 1) == 0);
 }
 
 /* What an earlier process wrote may be in the system's cache alone, because it was not synced or because a sync failed;
@@ -279,6 +275,17 @@ static bool make_durable(const tf_files *files, tf_file *file)
     bool synced = tf_files_sync(files, file) == TF_OK || errno == EINVAL || errno == EROFS; /* a read-only medium */
     files->table->uncache(files->ctx, file);
     return synced;
+}
+
+/* False: a sync of the file has failed. */
+static bool prepare_read(const tf_log_reader *reader, const tf_log_file *file, tf_file *open)
+{
+    const tf_files *files = &reader->config.files;
+    if (reader->config.syncs_sparingly) {
+        files->table->uncache(files->ctx, open);
+        return !file->sync_failed;
+    }
+    return reader->config.live || make_durable(files, open);
 }
 
 static tf_err read_file(tf_log_reader *reader, tf_log_file *file, tf_file *open)
@@ -297,7 +304,7 @@ static tf_err read_file(tf_log_reader *reader, tf_log_file *file, tf_file *open)
     if (err != TF_OK) {
         return err;
     }
-    bool synced = reader->config.live || make_durable(files, open);
+    bool synced = prepare_read(reader, file, open);
     bool whole = tf_log_file_read(files, open, 0, reader->buffer, (size_t)file->size);
     reader->len = (size_t)file->size + padding;
     if (padding > 0) {
@@ -307,7 +314,7 @@ static tf_err read_file(tf_log_reader *reader, tf_log_file *file, tf_file *open)
     file->good = err == TF_OK && whole && header.key == reader->key && header.number == file->number &&
                  header.size == file->size && synced;
     file->headless = err != TF_OK;
-    file->lost = !whole || !synced || (!reader->has_key && !is_blank(reader->buffer, (size_t)file->size));
+    file->lost = !whole || !synced || (!reader->has_key && !is_blank(reader, TF_LOG_SEGMENT_HEADER));
     reader->file_key = reader->config.salvage && err == TF_OK ? header.key : reader->key;
     mend(reader, file, err == TF_OK && header.size > file->size);
     return TF_OK;
@@ -411,9 +418,27 @@ static tf_err survey(tf_log_reader *reader, tf_log_file *file)
         }
         reader->durable = group.durable > reader->durable ? group.durable : reader->durable;
         offset += tf_log_group_span(group.size);
+        file->used = offset;
     }
-    reader->report.unreadable += file->lost || (file->headless && file->last > reader->config.from) ? 1 : 0;
+    file->has_remains = !is_blank(reader, (size_t)offset);
     return TF_OK;
+}
+
+/* Syncs a surveyed file if a killed writer may have left a change of it in the cache alone (L40), and surveys it again. */
+static tf_err sync_if_in_doubt(tf_log_reader *reader, tf_log_file *file, char why[TF_WHY_MAX])
+{
+    const bool is_at_end = file->last > 0 && file->last >= reader->durable;
+    if (file->used > 0 && !is_at_end) {
+        return TF_OK;
+    }
+    tf_file *open = NULL;
+    tf_err err = open_file(reader, file, &open, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    *file = (tf_log_file){.number = file->number, .sync_failed = !make_durable(&reader->config.files, open)};
+    tf_files_close(&reader->config.files, open);
+    return survey(reader, file);
 }
 
 static tf_err survey_all(tf_log_reader *reader, char why[TF_WHY_MAX])
@@ -424,6 +449,11 @@ static tf_err survey_all(tf_log_reader *reader, char why[TF_WHY_MAX])
     }
     for (size_t i = 0; err == TF_OK && i < reader->count; i++) {
         err = survey(reader, &reader->files[i]);
+    }
+    for (size_t i = 0; err == TF_OK && i < reader->count; i++) {
+        tf_log_file *file = &reader->files[i];
+        err = reader->config.syncs_sparingly ? sync_if_in_doubt(reader, file, why) : TF_OK;
+        reader->report.unreadable += file->lost || (file->headless && file->last > reader->config.from) ? 1 : 0;
     }
     return err;
 }

@@ -1,8 +1,8 @@
 /* Reads the segment files of a commit log in LSN order and says what is damaged (FORMAT.md L14 to L19): for the recovery
  * (commit_log.h), and for another process that copies the log while it is written (`live`).
  *
- * It changes nothing, but (not live) it syncs what it reads: what is handed out is durable. Segments are taken into memory
- * whole, one at a time. One thread. */
+ * It changes nothing, but (not live) it syncs what it reads, unless that is known to be durable (L40): what is handed out is
+ * durable. Segments are taken into memory whole, one at a time. One thread. */
 #ifndef TF_NODE_STORE_LOG_READER_H
 #define TF_NODE_STORE_LOG_READER_H
 
@@ -48,6 +48,9 @@ typedef struct tf_log_file {
     uint64_t last;  /* LSN of the last record of its last group */
     uint64_t reach; /* `last`, but without a torn end if its first group is damaged */
     uint64_t end;   /* of its records those below count: a later file has the rest again */
+    uint64_t used;  /* the offset at which its last group or mark ends; 0: it has neither */
+    bool has_remains;  /* some byte after that is not zero */
+    bool sync_failed;  /* with syncs_sparingly */
     bool begins_whole; /* its first group is */
     bool good;      /* its header is valid and names it, and all of it could be read */
     bool headless;  /* its header is damaged, or was never written */
@@ -61,6 +64,7 @@ typedef struct tf_log_reader_config {
     uint64_t from; /* records with a greater LSN are wanted, and the first missing one is damage */
     bool live;     /* the log is being written: stop at the first group that is not whole; do not name what is not there */
     bool salvage;  /* read the kept segments, the labels and every other valid record too (L35) */
+    bool syncs_sparingly; /* sync only the segments that L40 names */
     uint64_t durable; /* an LSN above `from` that is known to be durable, or 0 */
     uint64_t only;    /* unless 0: read this kept segment alone */
 } tf_log_reader_config;

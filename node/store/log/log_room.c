@@ -65,6 +65,23 @@ static bool take(tf_commit_log *log, state wanted, size_t leave, tf_log_segment 
     return found > leave;
 }
 
+/* Takes the segment with that number out of the list, whatever its state. */
+static bool take_numbered(tf_commit_log *log, uint64_t number, tf_log_segment *out)
+{
+    bool found = false;
+    (void)pthread_mutex_lock(&log->lock);
+    for (size_t i = 0; i < log->count && !found; i++) {
+        found = log->segments[i].number == number;
+        if (found) {
+            *out = log->segments[i];
+            log->segments[i] = log->segments[--log->count];
+            log->taken++;
+        }
+    }
+    (void)pthread_mutex_unlock(&log->lock);
+    return found;
+}
+
 /* Reserves a place in the list for a new segment, which counts as taken. TF_ERR_NOMEM. */
 static tf_err take_new(tf_commit_log *log)
 {
@@ -198,6 +215,7 @@ static tf_err recycle(tf_commit_log *log, tf_log_segment segment)
     tf_err err = tf_log_file_renumber(&log->files, &segment.number, log->next_number++, segment.size, &touched);
     segment.bad = err != TF_OK && touched;
     segment.is_ready = err == TF_OK;
+    segment.is_marked = false;
     put(log, &segment);
     return err == TF_OK ? TF_OK : tf_log_room_failed(log, err);
 }
@@ -340,6 +358,25 @@ tf_err tf_log_room_take_extra(tf_commit_log *log, uint64_t span, tf_log_segment 
     return err == TF_OK ? open_taken(log, out) : tf_log_room_failed(log, err);
 }
 
+bool tf_log_room_take_tail(tf_commit_log *log, const tf_log_tail *tail, tf_log_segment *out)
+{
+    if (!take_numbered(log, tail->number, out)) {
+        return false;
+    }
+    tf_err err = out->bad ? TF_ERR_IO : TF_OK;
+    if (err == TF_OK && tail->has_remains) {
+        err = tf_log_file_clear(&log->files, out->number, tail->offset, out->size);
+        out->bad = err != TF_OK;
+    }
+    if (err == TF_OK) {
+        err = tf_log_file_open(&log->files, out->number, TF_FILE_COMMITS, &out->file);
+    }
+    if (err != TF_OK) {
+        put(log, out);
+    }
+    return err == TF_OK;
+}
+
 void tf_log_room_keep(tf_commit_log *log, tf_log_segment segment)
 {
     tf_files_close(&log->config.files, segment.file);
@@ -399,16 +436,31 @@ static bool has_excess(tf_commit_log *log)
     return count(log, REMOVABLE) > 0 || count(log, RECYCLABLE) > log->config.spare;
 }
 
+/* A ready segment that lacks the mark of L42, or NULL. A log that has such marks is for one thread, so it needs no lock. */
+static tf_log_segment *find_unmarked(const tf_commit_log *log)
+{
+    for (size_t i = 0; log->config.first_size != 0 && i < log->count; i++) {
+        if (log->segments[i].is_ready && !log->segments[i].is_marked) {
+            return &log->segments[i];
+        }
+    }
+    return NULL;
+}
+
 bool tf_commit_log_wants_prepare(tf_commit_log *log)
 {
-    return lacks_ready(log) || has_excess(log);
+    return find_unmarked(log) != NULL || lacks_ready(log) || has_excess(log);
 }
 
 tf_err tf_commit_log_prepare(tf_commit_log *log)
 {
     tf_err err = TF_OK;
     (void)pthread_mutex_lock(&log->making);
-    if (lacks_ready(log)) {
+    tf_log_segment *unmarked = find_unmarked(log);
+    if (unmarked != NULL) {
+        tf_log_file_mark_ready(&log->files, unmarked->number);
+        unmarked->is_marked = true;
+    } else if (lacks_ready(log)) {
         err = make_ready(log);
     } else if (has_excess(log)) {
         err = remove_one(log);

@@ -20,6 +20,7 @@ typedef struct tf_log_segment {
     tf_file *file; /* open while the writer has the segment */
     size_t torn;   /* unless 0: it has groups to erase (L19), and this is its position among such segments */
     bool is_ready;
+    bool is_marked; /* it is ready, and has the mark of L42 */
     bool bad;     /* it is not to be written again, but removed when it is free */
     bool is_held; /* the index refers to it: when it is free, it is renamed and leaves the log (L30) */
 } tf_log_segment;
@@ -31,6 +32,14 @@ typedef struct tf_log_started {
     bool is_running;
     bool has_failed;
 } tf_log_started;
+
+/* The place after the last group of an earlier process, where the writer may continue (L43). */
+typedef struct tf_log_tail {
+    uint64_t number; /* of the segment; 0: there is no such place */
+    uint64_t offset;
+    uint64_t room;    /* bytes from there to the end of the segment */
+    bool has_remains; /* they are not all zero */
+} tf_log_tail;
 
 struct tf_commit_log {
     tf_commit_log_config config;
@@ -46,6 +55,7 @@ struct tf_commit_log {
     tf_commit_group pending; /* the group whose outcome is unknown; count 0: none */
     tf_log_started started;
     tf_log_place place;
+    tf_log_tail tail;
 
     _Atomic uint64_t next_lsn; /* all LSNs below it are durable */
     _Atomic uint64_t released; /* changed under the lock */
@@ -87,6 +97,8 @@ bool tf_log_room_is_ready(tf_commit_log *log);
 TF_MUST_CHECK tf_err tf_log_room_take(tf_commit_log *log, uint64_t span, bool frees_room, tf_log_segment *out);
 /* Likewise, but a new segment of the smallest size, regardless of bytes_max and keep_free. */
 TF_MUST_CHECK tf_err tf_log_room_take_extra(tf_commit_log *log, uint64_t span, tf_log_segment *out);
+/* Likewise the segment of `tail`, cleared from there on. False: it has been freed, or cannot be written. */
+bool tf_log_room_take_tail(tf_commit_log *log, const tf_log_tail *tail, tf_log_segment *out);
 /* Closes and takes back a segment that was written. */
 void tf_log_room_keep(tf_commit_log *log, tf_log_segment segment);
 /* Closes one that holds nothing that counts, and removes its file. */
