@@ -1,6 +1,5 @@
 /* node/spool: a series of short jobs on one spool, which meet kills and power cuts (L40 to L43). */
 #include "node/store/log/commit_log.h"
-#include "node/store/log/log_file.h"
 #include "tests/unit/spool_world.h"
 
 #define SMALL 100u
@@ -11,8 +10,7 @@
 typedef enum fate {
     IN_DOUBT, /* its sync has not returned, and no later job has looked */
     WAITING,  /* every job must find it */
-    SENT,     /* likewise, and must know that it may have arrived */
-    ANSWERED, /* a job may still find it */
+    ANSWERED, /* a job may still find it, and must then know that it was sent */
     GONE      /* no job may find it */
 } fate;
 
@@ -52,11 +50,11 @@ static void check_contents(series *s)
         const bool is_found = tf_spool_peek(s->w.spool, &message) && check_message(&message) == i;
         if (is_found) {
             ck_assert_msg(s->fates[i] != GONE, "message %u has come back", i);
-            ck_assert_msg(s->fates[i] != SENT || message.sent_ms != 0, "message %u counts as unsent", i);
+            ck_assert_msg(s->fates[i] != ANSWERED || message.sent_ms != 0, "message %u counts as unsent", i);
             s->fates[i] = s->fates[i] == IN_DOUBT ? WAITING : s->fates[i];
             tf_spool_take(s->w.spool);
         } else {
-            ck_assert_msg(s->fates[i] != WAITING && s->fates[i] != SENT, "message %u is lost", i);
+            ck_assert_msg(s->fates[i] != WAITING, "message %u is lost", i);
             s->fates[i] = GONE;
         }
     }
@@ -224,19 +222,22 @@ static void find_nothing(series *s)
     (void)s;
 }
 
-static void find_answered(series *s)
+/* Somebody has removed the folder of an unused log. */
+static void find_no_folder(series *s)
 {
-    run(s, online);
+    const tf_files files = tf_lossy_files_get(s->w.lossy);
+    tf_spool_owner owner = {.channel = tf_slice_str(s->w.channel)};
+    tf_spool_state state;
+    memset(owner.identity.bytes, 1, TF_NODE_ID_LEN);
+    memset(owner.relay.bytes, s->w.relay, TF_NODE_ID_LEN);
+    ck_assert_int_eq(tf_spool_state_open(&state, &files, NULL), TF_OK);
+    ck_assert_int_eq(tf_spool_state_claim(&state, &owner, true, NULL), TF_OK);
+    tf_spool_state_close(&state);
 }
 
-static void find_sent(series *s)
+static void find_waiting(series *s)
 {
-    tf_spool_message message;
     run(s, offline);
-    ck_assert_int_eq(world_open(&s->w), TF_OK);
-    ck_assert_int_eq(tf_spool_next(s->w.spool, NOW_MS, &message), TF_OK);
-    s->fates[1] = SENT;
-    world_close(&s->w);
 }
 
 /* Leaves the group of a job at that offset as a power cut would, with one byte wrong and without a mark after it. */
@@ -306,42 +307,52 @@ static void find_no_last_segment(series *s)
 
 /* -- kills and power cuts ------------------------------------------------------------------------------------------ */
 
-static void kill_at_every_operation(void (*find)(series *s), job killed, job next)
+typedef struct scenario {
+    void (*find)(series *s);
+    job killed;
+    job next;
+} scenario;
+
+/* Runs the first job up to that operation. Returns the writes and syncs so far, or 0 if the job ended before. */
+static uint64_t begin_with_kill(series *s, const scenario *row, uint64_t operation)
 {
-    bool was_killed = true;
-    for (uint64_t n = 0; was_killed; n++) {
-        for (uint64_t seed = 0; seed < 2; seed++) {
-            series s;
-            begin(&s);
-            find(&s);
-            was_killed = run_until(&s, killed, n);
-            run(&s, next);
-            cut_power_and_end(&s, 2 * n + seed);
+    begin(s);
+    row->find(s);
+    const bool was_killed = run_until(s, row->killed, operation);
+    return was_killed ? 1 + counts_of(s).writes + counts_of(s).syncs : 0;
+}
+
+/* The first job is killed at each write and sync. For each of those, the power fails at each operation of the next. */
+static void kill_and_cut_power(const scenario *row)
+{
+    series s;
+    uint64_t seed = 0;
+    for (uint64_t kill = 0, before = UINT64_MAX; before != 0; kill++) {
+        const uint64_t changes = begin_with_kill(&s, row, kill);
+        cut_power_and_end(&s, seed++);
+        bool goes_on = changes != before;
+        for (uint64_t cut = 0; goes_on; cut++) {
+            (void)begin_with_kill(&s, row, kill);
+            goes_on = run_until(&s, row->next, cut);
+            cut_power_and_end(&s, seed++);
         }
+        before = changes;
     }
 }
 
 START_TEST(job_after_a_killed_one_outlasts_a_power_cut)
 {
-    static void (*const finds[])(series *s) = {find_nothing,      find_answered, find_sent,           find_torn_end,
-                                               find_torn_segment, find_no_state, find_no_last_segment};
     const job large = {.messages = 1, .size = LARGE};
-    const job large_online = {.messages = 1, .size = LARGE, .is_online = true};
-    for (size_t i = 0; i < sizeof(finds) / sizeof(finds[0]); i++) {
-        kill_at_every_operation(finds[i], offline, (job){0});
-        kill_at_every_operation(finds[i], large_online, offline);
-        kill_at_every_operation(finds[i], online, large);
-    }
-}
-END_TEST
-
-START_TEST(job_after_a_killed_release_outlasts_a_power_cut)
-{
-    static void (*const finds[])(series *s) = {find_answered, find_torn_end, find_torn_segment};
     const job release = {.size = SMALL, .is_of_release = true};
-    for (size_t i = 0; i < sizeof(finds) / sizeof(finds[0]); i++) {
-        kill_at_every_operation(finds[i], release, offline);
-        kill_at_every_operation(finds[i], release, (job){.messages = 20, .size = LARGE / 2});
+    const scenario rows[] = {
+        {find_nothing, offline, large},         {find_no_folder, offline, offline},
+        {find_no_state, offline, offline},      {find_no_last_segment, offline, offline},
+        {find_waiting, online, large},          {find_waiting, release, offline},
+        {find_torn_end, offline, offline},      {find_torn_end, release, large},
+        {find_torn_segment, offline, offline},  {find_torn_segment, release, offline},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        kill_and_cut_power(&rows[i]);
     }
 }
 END_TEST
@@ -358,20 +369,46 @@ static size_t size_that_fills_a_block(const series *s)
     return SMALL + TF_LOG_BLOCK - TF_LOG_GROUP_HEADER - tf_record_write(bytes, sizeof(bytes), 1, 2, &op);
 }
 
-/* Both groups have their second record at the start of their second block. The first group has lost its header. */
+/* Leaves a group of two messages that has lost its header. Its second record begins its second block. */
+static job find_remains(series *s)
+{
+    begin(s);
+    run(s, offline);
+    const job pair = {.messages = 2, .size = size_that_fills_a_block(s)};
+    tear(s, pair, FIRST_SEGMENT, AFTER_ONE_JOB, 0);
+    return pair;
+}
+
+/* Kills the job at that operation. True: it has written a message whose record has the size of the lost one. */
+static bool writes_again(series *s, job pair, uint64_t operation)
+{
+    char id[16];
+    while (s->count % 3 != 1) { /* the size of the meta repeats with every third message */
+        s->fates[++s->count] = GONE;
+    }
+    (void)snprintf(id, sizeof(id), "c-%u", s->count + 1);
+    (void)run_until(s, pair, operation);
+    const tf_slice bytes = tf_lossy_files_bytes(s->w.lossy, FIRST_SEGMENT);
+    return memmem(bytes.data, bytes.len, id, strlen(id)) != NULL;
+}
+
+/* Whether a first job is killed at some operation or not, the power fails while the next one writes its group. */
 START_TEST(remains_of_a_torn_group_do_not_complete_another)
 {
-    bool was_killed = true;
-    for (uint64_t n = 0; was_killed; n++) {
-        for (uint64_t seed = 0; seed < 16; seed++) {
-            series s;
-            begin(&s);
-            run(&s, offline);
-            const job pair = {.messages = 2, .size = size_that_fills_a_block(&s)};
-            tear(&s, pair, FIRST_SEGMENT, AFTER_ONE_JOB, 0);
-            s.fates[++s.count] = GONE; /* a message has the size of the third before it */
-            was_killed = run_until(&s, pair, n);
-            cut_power_and_end(&s, 16 * n + seed);
+    series s;
+    for (uint64_t kill = 0;; kill++) {
+        const bool is_too_late = writes_again(&s, find_remains(&s), kill);
+        world_end(&s.w);
+        if (is_too_late) {
+            break;
+        }
+        for (uint64_t cut = 0, seed = 0; seed < 48;) {
+            const job pair = find_remains(&s);
+            (void)writes_again(&s, pair, kill);
+            const bool has_written = writes_again(&s, pair, cut);
+            cut_power_and_end(&s, 48 * kill + seed);
+            cut += has_written ? 0 : 1;
+            seed += has_written ? 1 : 0;
         }
     }
 }
@@ -387,7 +424,7 @@ START_TEST(random_jobs_lose_and_repeat_nothing)
         run(&s, offline);
         for (unsigned i = 0; i < 300; i++) {
             const job j = {.messages = (unsigned)tf_test_random_below(&random, 4),
-                           .size = (size_t)tf_test_random_below(&random, seed % 2 == 0 ? LARGE : 10 * SMALL),
+                           .size = SMALL + (size_t)tf_test_random_below(&random, seed % 2 == 0 ? LARGE : 10 * SMALL),
                            .is_online = tf_test_random_chance(&random, 1, 2),
                            .is_of_release = tf_test_random_chance(&random, 1, 8)};
             (void)run_until(&s, j, 30 + tf_test_random_below(&random, 70));
@@ -406,7 +443,6 @@ int main(void)
         job_makes_five_syncs_unless_a_segment_is_full,
         backlog_costs_a_job_neither_syncs_nor_a_segment,
         job_after_a_killed_one_outlasts_a_power_cut,
-        job_after_a_killed_release_outlasts_a_power_cut,
         remains_of_a_torn_group_do_not_complete_another,
         random_jobs_lose_and_repeat_nothing,
         NULL,
