@@ -310,6 +310,20 @@ def test_released_library_drains_the_spools_of_this_build(world: lib.World) -> N
     spools.resume("python")
 
 
+def test_jobs_of_both_releases_take_turns_on_a_spool(world: lib.World) -> None:
+    """Each finds segments that the other has continued, marked or recycled."""
+    relay = world.relay()
+    relay.kill()
+    binaries = [lib.TWOFOLD, lib.TWOFOLD, old(world)] * 3 + [lib.TWOFOLD] * 2
+    for number, binary in enumerate(binaries):
+        job = client(world, binary, "pub", relay.uri, "c", str(number), "--spool", "out", "--connect-timeout", "50ms")
+        assert "damaged" not in job.ends(lib.UNREACHABLE)[1]
+    relay = world.relay(listen=relay.address)
+    for number, binary in enumerate(reversed(binaries[:-2]), len(binaries)):
+        client(world, binary, "pub", relay.uri, "c", str(number), "--spool", "out").succeeds()
+    assert client(world, lib.TWOFOLD, "cat", relay.uri, "c").succeeds().split() == [b"%d" % n for n in range(20)]
+
+
 def check_overtaking(world: lib.World, relay_binary: str, client_binary: str) -> None:
     """A small message passes a large one only if both ends send its body in the bulk sequence."""
     image = random.Random(1).randbytes(450000).hex().encode() + b"\n"

@@ -229,6 +229,43 @@ def test_next_run_uses_the_reserve_and_then_reports_the_full_disk(world):
     assert errors == [""] * 4 + ["store_full"]
 
 
+def count_syncs(disk, start, status=lib.OK):
+    disk.syncs = 0
+    start().ends(status)
+    return disk.syncs
+
+
+def test_job_with_one_message_makes_five_syncs(world):
+    relay = start_relay(world)
+    disk = machine.control(world)
+    jobs = {"shell": lambda: world.pub(relay.uri, "shell", "x", "--spool", "shell"),
+            "python": lambda: python(world, "with twofold.connect(spool='out') as relay: relay.publish('python', 'x')")}
+    for channel, job in jobs.items():
+        counts = [count_syncs(disk, job) for _ in range(4)]
+        assert all(0 < count <= 5 for count in counts[1:]), (channel, counts)
+        assert stored(world, relay, channel) == ["x"] * 4
+
+
+def test_job_syncs_the_priority_that_an_earlier_one_has_saved(world):
+    relay = stopped_relay(world)
+    disk = machine.control(world)
+
+    def count_second_job(spool, *flags):
+        def job():
+            return world.pub(relay.uri, "c", "x", "--spool", spool, "--connect-timeout", "50ms", *flags)
+        job().ends(lib.UNREACHABLE)
+        return count_syncs(disk, job, lib.UNREACHABLE)
+
+    assert count_second_job("low", "--priority", "low") == count_second_job("normal") + 1
+
+
+def test_reserve_of_the_last_run_gives_way_to_another_channel(world):
+    start_relay(world)
+    for channel in "first", "second":
+        python(world, f"with twofold.connect(spool='out') as relay: relay.publish('{channel}', 'x')").ends(lib.OK)
+    assert [len(os.listdir(world.path(f"out/{channel}.spool/log"))) for channel in ("first", "second")] == [0, 3]
+
+
 def test_own_channel_of_a_job_goes_before_those_of_earlier_runs(world):
     relay = stopped_relay(world)
     client = connect(world, relay.uri, "spool", "out")
