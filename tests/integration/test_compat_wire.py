@@ -314,13 +314,15 @@ def test_jobs_of_both_releases_take_turns_on_a_spool(world: lib.World) -> None:
     """Each finds segments that the other has continued, marked or recycled."""
     relay = world.relay()
     relay.kill()
+    spool = world.path("spool")
     binaries = [lib.TWOFOLD, lib.TWOFOLD, old(world)] * 3 + [lib.TWOFOLD] * 2
     for number, binary in enumerate(binaries):
-        job = client(world, binary, "pub", relay.uri, "c", str(number), "--spool", "out", "--connect-timeout", "50ms")
+        job = run(world, binary, "pub", "-i", world.key("pub"), relay.uri, "c", str(number), "--spool", spool,
+                  "--connect-timeout", "50ms")
         assert "damaged" not in job.ends(lib.UNREACHABLE)[1]
     relay = world.relay(listen=relay.address)
     for number, binary in enumerate(reversed(binaries[:-2]), len(binaries)):
-        client(world, binary, "pub", relay.uri, "c", str(number), "--spool", "out").succeeds()
+        client(world, binary, "pub", relay.uri, "c", str(number), "--spool", spool).succeeds()
     assert client(world, lib.TWOFOLD, "cat", relay.uri, "c").succeeds().split() == [b"%d" % n for n in range(20)]
 
 

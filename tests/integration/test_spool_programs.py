@@ -238,8 +238,10 @@ def count_syncs(disk, start, status=lib.OK):
 def test_job_with_one_message_makes_five_syncs(world):
     relay = start_relay(world)
     disk = machine.control(world)
+    env = {"LD_PRELOAD": python_package.environment()["LD_PRELOAD"] + " " + world.env["LD_PRELOAD"]}
+    text = "import twofold\nwith twofold.connect(spool='out') as relay: relay.publish('python', 'x')"
     jobs = {"shell": lambda: world.pub(relay.uri, "shell", "x", "--spool", "shell"),
-            "python": lambda: python(world, "with twofold.connect(spool='out') as relay: relay.publish('python', 'x')")}
+            "python": lambda: python_package.start(world, "-c", text, env=env)}
     for channel, job in jobs.items():
         counts = [count_syncs(disk, job) for _ in range(4)]
         assert all(0 < count <= 5 for count in counts[1:]), (channel, counts)
