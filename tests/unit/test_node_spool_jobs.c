@@ -345,11 +345,11 @@ START_TEST(job_after_a_killed_one_outlasts_a_power_cut)
     const job large = {.messages = 1, .size = LARGE};
     const job release = {.size = SMALL, .is_of_release = true};
     const scenario rows[] = {
-        {find_nothing, offline, large},         {find_no_folder, offline, offline},
-        {find_no_state, offline, offline},      {find_no_last_segment, offline, offline},
-        {find_waiting, online, large},          {find_waiting, release, offline},
-        {find_torn_end, offline, offline},      {find_torn_end, release, large},
-        {find_torn_segment, offline, offline},  {find_torn_segment, release, offline},
+        {find_nothing, offline, large},        {find_no_folder, offline, offline},
+        {find_no_state, offline, offline},     {find_no_last_segment, offline, offline},
+        {find_waiting, online, large},         {find_waiting, release, offline},
+        {find_torn_end, offline, offline},     {find_torn_end, release, large},
+        {find_torn_segment, offline, offline}, {find_torn_segment, release, offline},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         kill_and_cut_power(&rows[i]);
@@ -440,12 +440,9 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {
-        job_makes_five_syncs_unless_a_segment_is_full,
-        backlog_costs_a_job_neither_syncs_nor_a_segment,
-        job_after_a_killed_one_outlasts_a_power_cut,
-        remains_of_a_torn_group_do_not_complete_another,
-        random_jobs_lose_and_repeat_nothing,
-        NULL,
+        job_makes_five_syncs_unless_a_segment_is_full, backlog_costs_a_job_neither_syncs_nor_a_segment,
+        job_after_a_killed_one_outlasts_a_power_cut,   remains_of_a_torn_group_do_not_complete_another,
+        random_jobs_lose_and_repeat_nothing,           NULL,
     };
     return tf_test_run_waiting("node/spool, jobs", tests);
 }

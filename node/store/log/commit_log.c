@@ -129,8 +129,10 @@ static tf_log_tail find_tail(const tf_commit_log *log, tf_log_contents found)
     if (file->first == 0 || file->last != found.last) {
         return (tf_log_tail){0};
     }
-    return (tf_log_tail){
-        .number = file->number, .offset = file->used, .room = file->size - file->used, .has_remains = file->has_remains};
+    return (tf_log_tail){.number = file->number,
+                         .offset = file->used,
+                         .room = file->size - file->used,
+                         .has_remains = file->has_remains};
 }
 
 /* After an error, the next call continues with the file that failed. */

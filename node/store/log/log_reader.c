@@ -265,7 +265,8 @@ static tf_err make_room(tf_log_reader *reader, size_t size)
 static bool is_blank(const tf_log_reader *reader, size_t from)
 {
     const uint8_t *bytes = reader->buffer;
-    return from >= reader->len || (bytes[from] == 0 && memcmp(bytes + from, bytes + from + 1, reader->len - from - 1) == 0);
+    return from >= reader->len ||
+           (bytes[from] == 0 && memcmp(bytes + from, bytes + from + 1, reader->len - from - 1) == 0);
 }
 
 /* What an earlier process wrote may be in the system's cache alone, because it was not synced or because a sync failed;
@@ -420,7 +421,7 @@ static tf_err survey(tf_log_reader *reader, tf_log_file *file)
         offset += tf_log_group_span(group.size);
         file->used = offset;
     }
-    file->has_remains = !is_blank(reader, (size_t)offset);
+    file->has_remains = reader->config.syncs_sparingly && !is_blank(reader, (size_t)offset);
     return TF_OK;
 }
 

@@ -49,8 +49,8 @@ typedef struct tf_log_file {
     uint64_t reach; /* `last`, but without a torn end if its first group is damaged */
     uint64_t end;   /* of its records those below count: a later file has the rest again */
     uint64_t used;  /* the offset at which its last group or mark ends; 0: it has neither */
-    bool has_remains;  /* some byte after that is not zero */
-    bool sync_failed;  /* with syncs_sparingly */
+    bool has_remains;  /* with syncs_sparingly: some byte after that is not zero */
+    bool sync_failed;  /* with syncs_sparingly: it was in doubt, and could not be synced */
     bool begins_whole; /* its first group is */
     bool good;      /* its header is valid and names it, and all of it could be read */
     bool headless;  /* its header is damaged, or was never written */

@@ -21,8 +21,8 @@ typedef struct tf_log_segment {
     size_t torn;   /* unless 0: it has groups to erase (L19), and this is its position among such segments */
     bool is_ready;
     bool is_marked; /* it is ready, and has the mark of L42 */
-    bool bad;     /* it is not to be written again, but removed when it is free */
-    bool is_held; /* the index refers to it: when it is free, it is renamed and leaves the log (L30) */
+    bool bad;       /* it is not to be written again, but removed when it is free */
+    bool is_held;   /* the index refers to it: when it is free, it is renamed and leaves the log (L30) */
 } tf_log_segment;
 
 /* A group that tf_commit_log_start has given its place, and that is not yet durable. */
