@@ -49,6 +49,11 @@ def cpu_seconds(pid):
     return (int(fields[11]) + int(fields[12])) / TICKS
 
 
+def exact_seconds(pid):
+    """The CPU time of all threads of a process. Unlike the ticks in /proc, this clock is exact."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
 def tree_seconds(pid):
     """CPU of a process, of its children that have ended, and of those that have not."""
     with open(f"/proc/{pid}/stat", encoding="ascii") as file:

@@ -1,23 +1,53 @@
-/* bench_blocking URI KEY COUNT: publishes with the blocking client, one message at a time. */
+/* bench_blocking URI KEY COUNT [SIZE CHANNELS]: publishes with the blocking client, one message at a time.
+ * With SIZE it queues the messages with a timeout of 0, and sends them to the channels bench/0, bench/1 and so on. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <twofold.h>
 
 #include "tests/bench/measure.h"
 
+#define FLUSH_EVERY 1000 /* messages; the queue of a channel is bounded */
+
+static const char body[1 << 20];
+
+static tf_err publish_each(tf_relay *relay, long count)
+{
+    tf_err err = TF_OK;
+    for (long i = 0; err == TF_OK && i < count; i++) {
+        err = tf_relay_publish(relay, "bench", body, 128, NULL, TF_FOREVER);
+    }
+    return err;
+}
+
+static tf_err publish_queued(tf_relay *relay, long count, size_t size, long channels)
+{
+    tf_err err = TF_OK;
+    for (long i = 0; err == TF_OK && i < count; i++) {
+        char channel[32];
+        (void)snprintf(channel, sizeof(channel), "bench/%ld", i % channels);
+        err = tf_relay_publish(relay, channel, body, size, NULL, 0);
+        if (err == TF_OK && ((i + 1) % FLUSH_EVERY == 0 || i + 1 == count)) {
+            err = tf_relay_flush(relay, TF_FOREVER);
+        }
+    }
+    return err;
+}
+
 int main(int argc, char **argv)
 {
-    static const char body[128];
-    tf_relay *relay = NULL;
-    if (argc != 4) {
-        (void)fputs("usage: bench_blocking URI KEY COUNT\n", stderr);
+    const bool queues = argc == 6;
+    const size_t size = queues ? strtoul(argv[4], NULL, 10) : 0;
+    const long channels = queues ? strtol(argv[5], NULL, 10) : 1;
+    if ((argc != 4 && !queues) || size > sizeof(body) || channels < 1) {
+        (void)fputs("usage: bench_blocking URI KEY COUNT [SIZE CHANNELS]\n", stderr);
         return 2;
     }
+    tf_relay *relay = NULL;
     const long count = strtol(argv[3], NULL, 10);
     tf_err err = tf_relay_connect(&relay, argv[1], TF_OPTIONS("identity", argv[2]), TF_FOREVER);
     const uint64_t start = tf_measure_now();
-    for (long i = 0; err == TF_OK && i < count; i++) {
-        err = tf_relay_publish(relay, "bench", body, sizeof(body), NULL, TF_FOREVER);
+    if (err == TF_OK) {
+        err = queues ? publish_queued(relay, count, size, channels) : publish_each(relay, count);
     }
     (void)printf("seconds %f\n", (double)(tf_measure_now() - start) / 1e9);
     if (err != TF_OK || tf_relay_close(relay, TF_FOREVER) != TF_OK) {

@@ -21,7 +21,7 @@ class Controls(ctypes.Structure):
     _fields_ = [(name, ctypes.c_int64)
                 for name in ("stepped_s", "passed_s", "holds_reads", "reads_held", "holds_syncs", "bad_inode",
                              "bad_offset", "syncs", "refuses_devices", "thread_error", "moves_timers", "fails_syncs",
-                             "is_synchronized", "has_rtc", "boot", "has_chrony", "uptime_s")]
+                             "is_synchronized", "has_rtc", "boot", "has_chrony", "uptime_s", "sync_us")]
 
 
 def control(world, name="machine"):

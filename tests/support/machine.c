@@ -41,6 +41,7 @@ static struct {
     _Atomic int64_t boot;            /* unless 0: the boot id */
     _Atomic int64_t has_chrony;      /* only the kernel knows that the clock is synchronized */
     _Atomic int64_t uptime_s;        /* with `boot`, unless 0: in /proc/uptime */
+    _Atomic int64_t sync_us;         /* added to the time of each sync; under a second */
 } unset, *control = &unset;
 
 /* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
@@ -124,9 +125,17 @@ static ssize_t held_read(int fd, void *out, size_t len, int64_t offset)
     return syscall(SYS_pread64, fd, out, len, offset);
 }
 
-static int held_sync(int fd)
+static void begin_sync(void)
 {
     control->syncs++;
+    if (control->sync_us != 0) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = (long)control->sync_us * 1000}, NULL);
+    }
+}
+
+static int held_sync(int fd)
+{
+    begin_sync();
     while (control->holds_syncs != 0) {
         (void)nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
     }
@@ -139,7 +148,7 @@ static int held_sync(int fd)
 
 static int counted_sync(int fd)
 {
-    control->syncs++;
+    begin_sync();
     return (int)syscall(SYS_fsync, fd);
 }
 

@@ -266,8 +266,11 @@ func run(tag, verb string, args []string) {
 	case "revoke":
 		err = lent.Load().Revoke("taken_back", "")
 	case "flood":
-		data := body(args[2])
-		repeat(args[1], 1000, func() { must(relay.Publish(ctx, args[0], data)) })
+		data, window := body(args[2]), 1000
+		if len(args) > 3 {
+			window = must(strconv.Atoi(args[3]))
+		}
+		repeat(args[1], window, func() { must(relay.Publish(ctx, args[0], data)) })
 	case "drain":
 		repeat(args[0], 1, func() { must(sub.Next(ctx)).Done() })
 	case "borrow":

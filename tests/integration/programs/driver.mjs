@@ -100,9 +100,9 @@ const commands = {
     globalThis.gc();
   },
   revoke: () => lent.revoke("taken_back"),
-  flood([channel, count, size]) {
+  flood([channel, count, size, window = 1000]) {
     const data = body(size);
-    return repeat(count, 1000, () => relay.publish(channel, data));
+    return repeat(count, window, () => relay.publish(channel, data));
   },
   async drain([count]) {
     while (count-- > 0) (await sub.next()).value.done();
