@@ -1,5 +1,6 @@
 # Benchmarks are built with the tests, so that they keep compiling, and run by hand (README.md).
 tf_program(bench_blocking SOURCES bench_blocking.c measure.c LINK twofold::twofold)
+target_link_options(bench_blocking PRIVATE LINKER:--enable-new-dtags) # so that LD_LIBRARY_PATH can select another build
 tf_program(bench_codec SOURCES bench_codec.c LINK tf_proto tf_support)
 tf_program(bench_commit SOURCES bench_commit.c measure.c LINK tf_node)
 tf_program(bench_dedup SOURCES bench_dedup.c LINK tf_dedup tf_support)

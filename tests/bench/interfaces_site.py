@@ -27,7 +27,7 @@ Redis = runpy.run_path(os.path.join(bench.ROOT, "tests", "bench", "acked"))["Red
 
 FAR = ("tcp-delay 50", "udp-delay 50", "tcp-rate 20000", "udp-rate 20000")  # ms each way, and kbit/s
 SLOW_RUN_MS = 800  # with slow syncs, a load has as many windows as fit into this time
-WINDOWS_LEAST = 40  # so that the syncs at a load's start and end hardly count
+WINDOWS_LEAST = 80  # so that the syncs at a load's start and end hardly count
 
 # seconds: of the whole load. rate: messages a second. client, server and their sum cpu: µs of CPU for a message.
 # syncs: for a message, and per_sync its inverse. Some runners add bytes, or delay in µs.
