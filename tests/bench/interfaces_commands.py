@@ -3,8 +3,10 @@ import datetime
 import sys
 import time
 
+import bench
+from interfaces_gateways import start_broker
 from interfaces_loads import fill, heads
-from interfaces_site import Figures, Site, expect
+from interfaces_site import Figures, Site, expect, installed
 
 PYTHON_JOB = """import sys, twofold
 with twofold.connect(sys.argv[1], spool="spool") as relay:
@@ -55,6 +57,23 @@ def one_pub(site: Site, count: int) -> Figures:
     return figures
 
 
+def one_mosquitto_pub(site: Site, count: int) -> Figures:
+    count, (server, port) = site.count(count, 1), start_broker(site, "Mosquitto")
+    with site.measure(count, [server]) as figures:
+        for _ in range(count):
+            site.run(installed("mosquitto_pub"), "-h", "127.0.0.1", "-p", port, "-q", 1, "-t", "bench", "-m", "21.5")
+    return figures
+
+
+def python_job(site: Site, code: str, count: int, is_one_process: bool = False) -> Figures:
+    """Runs the code `count` times, or once with that count as its argument."""
+    count = site.count(count, 1)
+    with site.measure(count) as figures:
+        for _ in range(1 if is_one_process else count):
+            site.run(sys.executable, "-c", code, count, env=site.slow_disk())
+    return figures
+
+
 def spooling_job(site: Site, language: str, count: int) -> Figures:
     """A job sends one message through the spool that its earlier runs have used. The syncs are those of the job."""
     count, relay = site.scaled(count), site.relay()
@@ -65,4 +84,73 @@ def spooling_job(site: Site, language: str, count: int) -> Figures:
         for _ in range(count):
             site.run(*job, env=site.counting())
     expect("messages", heads(site, relay), [count + 1])
+    return figures
+
+
+def pub(site: Site, count: int, size: int, options: tuple[str, ...] = ()) -> Figures:
+    count, relay = site.count(count, min(count, 100)), site.relay()
+    file = site.write("input", lines(count, size))
+    with site.measure(count, [relay]) as figures:
+        site.twofold("pub", relay.uri, "bench", "-f", file, *options, env=site.slow_disk())
+    expect("messages", heads(site, relay), [count])
+    return figures
+
+
+def sub(site: Site, count: int, size: int, channels: int = 1, options: tuple[str, ...] = ()) -> Figures:
+    channels, relay = site.scaled(channels), site.relay()
+    count = site.scaled(count // channels) * channels
+    fill(site, relay, count, size, channels)
+    with site.measure(count, [relay]) as figures:
+        output = site.twofold("sub", relay.uri, "bench/*" if channels > 1 else "bench/0", "--from", "first",
+                              "-n", count, *options)
+    expect("the output", output, (bytes(size) + b"\n") * count)
+    return figures
+
+
+def live_readers(site: Site, count: int, readers: int, rate: int) -> Figures:
+    """The figures are for a delivery, and include the start of each reader."""
+    count, relay = site.scaled(count), site.relay()
+    site.twofold("pub", relay.uri, "bench", "first")
+    content, command = lines(count, 100), (site.program, "sub", relay.uri, "bench", "--from", "first", "-n", count + 1)
+    outputs = [site.write(f"output{number}", b"") for number in range(readers)]
+    processes = [site.spawn(*command, stdout=site.enter_context(path.open("wb"))) for path in outputs]
+    for path, process in zip(outputs, processes):
+        bench.wait_until(path.read_bytes, process, "a reader")
+    with site.measure(count * readers, [relay]) as figures:
+        site.twofold("pub", relay.uri, "bench", "-f", site.write("input", content), "--rate", rate)
+        expect("exit codes", {process.wait() for process in processes}, {0})
+    expect("the outputs", {path.read_bytes() for path in outputs}, {b"first\n" + content})
+    return figures
+
+
+def file_outcomes(site: Site, files: int, vehicles: int) -> Figures:
+    """The figures are for a line of `cat --results`."""
+    files, vehicles, relay = site.scaled(files), site.scaled(vehicles), site.relay()
+    site.twofold("send", relay.uri, "files/all", *(site.write(f"map{n}", b"%d" % n) for n in range(files)))
+    for number in range(vehicles):
+        site.twofold("receive", relay.uri, "files/all", f"car{number}", "-n", files, "-i", f"car{number}.key",
+                     "--report", f"ops/car{number}/received")
+    with site.measure(files * vehicles, [relay]) as figures:
+        output = site.twofold("cat", relay.uri, "files/all", "--results", "ops/*/received")
+    expect("lines", output.count(b"\n"), files * vehicles)
+    return figures
+
+
+def store_copy(site: Site, count: int, size: int) -> Figures:
+    count, relay, database = site.scaled(count), site.relay(), site.postgres()
+    fill(site, relay, count, size, 1)
+    relay.process.terminate()
+    relay.process.wait()
+    with site.measure(count, [database], clock=bench.tree_seconds) as figures:
+        site.twofold("store", "copy", "--data", relay.path("data"), database.url)
+    expect("messages", database.sql("SELECT count(*) FROM twofold.message"), str(count))
+    return figures
+
+
+def psql_copy(site: Site, count: int, size: int) -> Figures:
+    count, database = site.scaled(count), site.postgres()
+    database.sql("CREATE TABLE bench (seq bigserial PRIMARY KEY, body bytea)")
+    file = site.write("input", lines(count, size))
+    with site.measure(count, [database], clock=bench.tree_seconds) as figures:
+        database.sql(f"\\copy bench (body) FROM '{file}'")
     return figures

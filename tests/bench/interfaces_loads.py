@@ -1,13 +1,17 @@
-"""Runners of tests/bench/interfaces that use load generators, libraries and the gateways."""
+"""Runners of tests/bench/interfaces that use load generators and libraries."""
 import json
-import re
-from pathlib import Path
+import os
+import sys
+from typing import Any
 
 import bench
+from fleet_jetstream import JetStream
 from interfaces_site import Figures, Site, expect, language_packages, tool
-from websocket import raw
+from nats_driver import prepare_nats
 
 COMPILER_FLAGS = {"c": (), "go": (), "node": (), "rust": ("-O",), "python": (), "aio": ()}
+PEERS = {"redis-py": Site.redis, "nats.js": lambda site: site.start(JetStream())}  # clients, and their servers
+REDIS_DRIVER = os.path.join(bench.ROOT, "tests", "bench", "peers", "redis_driver.py")
 
 
 def generate(site: Site, figures: Figures, *command: object) -> None:
@@ -36,6 +40,14 @@ def hiredis(site: Site, count: int, window: int, connections: int = 1, size: int
     with site.measure(count, [server]) as figures:
         generate(site, figures, tool("peer-redis"), "pub", "-p", server.port, "-n", count, "-w", window,
                  "-c", connections, "-s", size)
+    return figures
+
+
+def hiredis_replay(site: Site, count: int, size: int) -> Figures:
+    count, server = site.scaled(count), site.redis()
+    site.run(tool("peer-redis"), "pub", "-p", server.port, "-n", count, "-w", 100, "-s", size)
+    with site.measure(count, [server]) as figures:
+        site.run(tool("peer-redis"), "sub", "-p", server.port, "-n", count)
     return figures
 
 
@@ -73,30 +85,42 @@ def queued(site: Site, count: int, size: int) -> Figures:
     return figures
 
 
-def connect(site: Site, language: str, relay: bench.Relay, **options: str) -> language_packages.Driver:
+def connect(site: Site, language: str, server: Any, **options: str) -> language_packages.Driver:
+    """The language is one of twofold's clients, or one of PEERS."""
+    if language in PEERS:
+        command = prepare_nats() if language == "nats.js" else [sys.executable, REDIS_DRIVER]
+        return site.driver(command, f"127.0.0.1:{server.port}")
     command = language_packages.driver(language, *COMPILER_FLAGS[language])
-    return site.driver(command, relay.uri, identity=site.key, **options)
+    return site.driver(command, server.uri, identity=site.key, **options)
+
+
+def server_for(site: Site, language: str) -> Any:
+    return PEERS.get(language, Site.relay)(site)
 
 
 def publish(site: Site, language: str, count: int, size: int, window: int = 1, **options: str) -> Figures:
     """C and blocking Python have only the window 1."""
-    count, relay = site.count(count, window), site.relay()
-    client = connect(site, language, relay, **options)
-    client.do("publish", "bench", size)
-    with site.measure(count, [relay], [client.process.pid]) as figures:
+    count, server = site.count(count, window), server_for(site, language)
+    client = connect(site, language, server, **options)
+    client.do("flood", "warm" if language == "c" else "bench", window, size, window)  # C's ids would repeat
+    with site.measure(count, [server], [client.process.pid]) as figures:
         client.do("flood", "bench", count, size, window)
-        client.do("flush")
-    expect("messages", heads(site, relay), [count + 1])
+        if "spool" in options:
+            client.do("flush")
+    if language not in PEERS:
+        expect("messages", sum(heads(site, server)), count + window)
     return figures
 
 
 def consume(site: Site, language: str, count: int, channels: int = 1) -> Figures:
     """A durable subscriber takes each message and calls `done`."""
-    channels, relay = site.scaled(channels), site.relay()
-    count = site.count(count, channels)
-    fill(site, relay, count, 100, channels)
-    client = connect(site, language, relay)
-    with site.measure(count, [relay], [client.process.pid]) as figures:
+    channels, server = site.scaled(channels), server_for(site, language)
+    count, client = site.scaled(count // channels) * channels, connect(site, language, server)
+    if language in PEERS:
+        client.do("flood", "bench/0", count, 100, 1000)
+    else:
+        fill(site, server, count, 100, channels)
+    with site.measure(count, [server], [client.process.pid]) as figures:
         client.do("subscribe", "bench/*" if channels > 1 else "bench/0", durable="bench", start="first")
         client.do("drain", count - 1)
         expect("the last message", client.do("next")[1], str(count // channels))
@@ -104,42 +128,11 @@ def consume(site: Site, language: str, count: int, channels: int = 1) -> Figures
     return figures
 
 
-# Gateways
-
-def mqtt(site: Site, count: int, window: int) -> Figures:
-    """libmosquitto, which writes each packet by itself."""
-    count, port = site.count(count, window), bench.free_port()
-    server = site.relay("--mqtt", f"127.0.0.1:{port}")
-    load = (tool("peer-mosquitto"), "pub", "-p", port, "-q", 1, "-w", window, "-n")
-    site.run(*load, 1)
-    with site.measure(count, [server]) as figures:
-        generate(site, figures, *load, count)
-    return figures
-
-
-def open_websocket(site: Site, relay: bench.Relay, **fields: object) -> raw.Raw:
-    port = re.findall(r"gateway=websocket address=\S+:(\d+)", Path(relay.path("log")).read_text("utf-8"))[0]
-    client = raw.Raw(int(port))
-    site.enter_context(client.socket).settimeout(bench.HANG)
-    return client.hello(**fields)
-
-
-def send_texts(client: raw.Raw, frames: list[bytes], window: int) -> None:
-    """Writes each frame by itself, as a browser does."""
-    for number in range(len(frames) + window):
-        if number >= window and b'"ack"' not in (answer := client.frame()[1]):
-            raise bench.Failed(f"the relay answered {answer!r:.200}")
-        if number < len(frames):
-            client.socket.sendall(frames[number])
-
-
-def websocket(site: Site, count: int, size: int, window: int) -> Figures:
-    """The client is this process, so its CPU is not counted."""
-    count, relay = site.count(count, window), site.relay("--websocket", "127.0.0.1:0")
-    frames = [raw.frame({"type": "text", "clientId": f"m{number}", "data": {"text": "x" * size}})
-              for number in range(count)]
-    client = open_websocket(site, relay)
-    with site.measure(count, [relay]) as figures:
-        send_texts(client, frames, window)
-    expect("messages", heads(site, relay), [count])
+def calls(site: Site, language: str, count: int, size: int, window: int) -> Figures:
+    """One client calls another, which echoes the body."""
+    count, server = site.count(count, window), server_for(site, language)
+    caller, callee = (connect(site, language, server) for _ in range(2))
+    callee.do("serve", "desk")
+    with site.measure(count, [server], [caller.process.pid, callee.process.pid]) as figures:
+        caller.do("echoes", "desk", count, size, window)
     return figures

@@ -1,6 +1,7 @@
 """The servers and clients of one run of tests/bench/interfaces, and the meter that turns their work into figures."""
 import contextlib
 import ctypes
+import itertools
 import mmap
 import os
 import re
@@ -20,6 +21,7 @@ import bench
 sys.path += [os.path.join(bench.ROOT, "tests", folder) for folder in ("integration", "interop")]
 import forwarder  # noqa: E402
 import language_packages  # noqa: E402
+import lib  # noqa: E402, F401
 import machine  # noqa: E402
 import postgres  # noqa: E402
 
@@ -78,6 +80,7 @@ class Site(contextlib.ExitStack):
                     "PYTHONPATH": os.path.join(bench.ROOT, "deploy", "python")}
         with open(self.write("machine", bytes(ctypes.sizeof(machine.Controls))), "r+b") as file:
             self.disk = machine.Controls.from_buffer(mmap.mmap(file.fileno(), 0))
+        self.numbers = itertools.count()
         self.disk.sync_us = sync_ms * 1000
         os.mkdir(os.path.dirname(self.key), 0o700)
         self.twofold("keygen", "-o", self.key)
@@ -110,7 +113,7 @@ class Site(contextlib.ExitStack):
             return self.enter_context(server)
 
     def relay(self, *options: object, config: str = "") -> bench.Relay:
-        file = self.write("relay.conf", config.encode())
+        file = self.write(f"relay{next(self.numbers)}.conf", config.encode())
         return self.start(bench.Relay(self.build, "-c", str(file), "--max-in-flight", "1024", *map(str, options)))
 
     def redis(self) -> bench.Listening:

@@ -3,6 +3,7 @@ from functools import partial
 from typing import NamedTuple
 
 import interfaces_commands as commands
+import interfaces_gateways as gateways
 import interfaces_loads as loads
 from interfaces_site import Run
 
@@ -55,8 +56,8 @@ TARGETS = [
     cat("11 channels among 8,000", partial(commands.read_far, count=55, size=100, channels=11, others=8000)),
     cat("one message from a date", partial(commands.seek_far, count=10_000)),
 
-    *waiting("MQTT, window 20", partial(loads.mqtt, count=100_000, window=20), 20),
-    *waiting("WebSocket, window 32", partial(loads.websocket, count=100_000, size=100, window=32), 32),
+    *waiting("MQTT, window 20", partial(gateways.mqtt, count=100_000, window=20), 20),
+    *waiting("WebSocket, window 32", partial(gateways.websocket, count=100_000, size=100, window=32), 32),
     *waiting("32 goroutines", partial(loads.publish, language="go", count=100_000, size=100, window=32), 32),
     *waiting("16 x window 1", partial(loads.native, count=100_000, window=1, connections=16), 16),
     control("window 1000", 0, count=1_000_000, window=1000),

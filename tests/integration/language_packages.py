@@ -6,7 +6,8 @@ The target `@`, and the option `passes`, stand for the last reference received. 
 all messages taken. `flood`, `drain` and `borrow` repeat a publish, a consumption and a loan. Callbacks print lines too.
 `stream` publishes with numbered ids, and waits for room. `abandon` discards a publish's outcome, and `keep` leaves it
 for `collect`. `expiry` is that of the last message. `connect URI plain` sets no callback for the state. The drivers for
-C and Python have no references, and run one command at a time.
+C and Python have no references, and run one command at a time. For benchmarks, `flood` takes a window after the size,
+except in C and Rust, and Node's `echoes` repeats a call in the same way.
 """
 import functools
 import os

@@ -1,23 +1,35 @@
-// Answers `connect` and `flood` like tests/integration/programs/driver.mjs, with a JetStream stream in memory.
+// Answers `connect`, `flood`, `serve` and `echoes` like tests/integration/programs/driver.mjs, with a JetStream stream
+// in memory.
+import assert from "node:assert";
 import { createInterface } from "node:readline";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 
-let stream;
+let connection, stream;
+const steps = {
+  flood: (name, body) => stream.publish(name, body),
+  async echoes(name, body) {
+    assert.equal((await connection.request(name, body, { timeout: 60000 })).data.length, body.length);
+  },
+};
+
 for await (const line of createInterface({ input: process.stdin })) {
-  const [tag, verb, name, count, size] = line.split(" ");
+  const [tag, verb, name, count, size, window = 1000] = line.split(" ");
   if (verb === "connect") {
-    const connection = await connect({ servers: name, noAsyncTraces: true }); // its fastest setting
+    connection = await connect({ servers: name, noAsyncTraces: true }); // its fastest setting
     const manager = await jetstreamManager(connection);
     await manager.streams.add({ name: "bench", subjects: ["bench"], storage: "memory" });
     stream = jetstream(connection);
+  } else if (verb === "serve") {
+    connection.subscribe(name, { callback: (_, request) => request.respond(request.data) });
+    await connection.flush();
   } else {
     const body = Buffer.alloc(Number(size));
     let left = Number(count);
     const worker = async () => {
-      while (left-- > 0) await stream.publish(name, body);
+      while (left-- > 0) await steps[verb](name, body);
     };
-    await Promise.all(Array.from({ length: 1000 }, worker));
+    await Promise.all(Array.from({ length: Number(window) }, worker));
   }
   console.log(tag);
 }

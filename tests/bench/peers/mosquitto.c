@@ -1,5 +1,5 @@
 /* MQTT 3.1.1 with libmosquitto, each side in one thread with a poll loop of its own. Without -k it does not use TLS.
- * With -q 1, the publisher keeps -w messages unacknowledged.
+ * With -q 1 or 2, the publisher keeps -w messages unacknowledged.
  *
  * libmosquitto makes about as many system calls for a packet as a broker does. With -b it only connects and subscribes;
  * messages and acks are then read and written in batches, without TLS, so that the broker is the bottleneck. */
@@ -161,7 +161,8 @@ static void dial(client *c)
         tf_peer_must(!o->batches, "-b cannot be combined with -k");
         must(mosquitto_tls_set(c->mosquitto, o->ca, NULL, o->certificate, o->key, NULL), "TLS");
     }
-    if (o->qos == 1 && !o->is_sub) {
+    tf_peer_must(!o->batches || o->qos < 2, "-b cannot be combined with -q 2");
+    if (o->qos > 0 && !o->is_sub) {
         mosquitto_publish_callback_set(c->mosquitto, on_publish);
         must(mosquitto_max_inflight_messages_set(c->mosquitto, (unsigned)o->window), "window");
     }

@@ -159,6 +159,7 @@ static int run_pub(const tf_peer_options *options)
     size_t len = 0;
     SSL *ssl = dial(options, "CONNECT {\"verbose\":false,\"pedantic\":false}\r\nPING\r\n");
     size_t head_len = (size_t)snprintf(head, sizeof(head), "PUB bench.t %zu\r\n", options->size);
+    tf_peer_must(head_len + options->size + 2 <= sizeof(record), "a message must fit into a TLS record");
     uint64_t begin = tf_measure_now();
     for (uint64_t i = 0; i < options->count; i++) {
         tf_peer_wait(tf_peer_due(options, begin, i));

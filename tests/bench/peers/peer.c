@@ -53,7 +53,7 @@ static void one_option(tf_peer_options *options, int option, const char *text)
         options->count = (uint64_t)number(text, 1, 1e9);
         return;
     case 's':
-        options->size = (size_t)number(text, sizeof(tf_stamp), 8192);
+        options->size = (size_t)number(text, sizeof(tf_stamp), 1 << 20);
         return;
     case 'r':
         options->rate = number(text, 0.001, 1e7);
@@ -71,7 +71,7 @@ static void one_option(tf_peer_options *options, int option, const char *text)
         options->limit_ns = (uint64_t)number(text, 1, 1e6) * SECOND_NS;
         return;
     case 'q':
-        options->qos = (int)number(text, 0, 1);
+        options->qos = (int)number(text, 0, 2);
         return;
     case 'b':
         options->batches = true;

@@ -107,6 +107,10 @@ const commands = {
   async drain([count]) {
     while (count-- > 0) (await sub.next()).value.done();
   },
+  echoes([name, count, size, window]) {
+    const data = body(size);
+    return repeat(count, window, async () => assert.equal((await relay.call(name, "echo", data)).length, data.length));
+  },
   borrow: ([name, count]) => repeat(count, 50, async () => (await relay.call(name, "give")).drop()),
   async check_offline() {
     const controller = new AbortController();

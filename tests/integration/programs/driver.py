@@ -43,11 +43,18 @@ class Commands:
     async def abandon(self, channel, data, **options):
         await settled(self.relay.publish(channel, body(data), wait=False, **options))
 
-    async def flood(self, channel, count, data):
+    async def flood(self, channel, count, data, window=None):
         def publish(_):
             return self.relay.publish(channel, body(data))
 
-        if IS_AIO:
+        async def work(numbers):
+            for number in numbers:
+                await settled(publish(number))
+
+        if window:
+            numbers = iter(range(int(count)))
+            await asyncio.gather(*(work(numbers) for _ in range(int(window))))
+        elif IS_AIO:
             await asyncio.gather(*map(publish, range(int(count))))
         else:
             with ThreadPoolExecutor(int(count)) as pool:
