@@ -68,8 +68,9 @@ TARGETS = [
     Target("C: queued publish", partial(loads.queued, count=50_000, size=100), [Goal("cpu", BESIDE, most=0.25)]),
     Target("C: done on 8,000 channels", partial(loads.consume, language="c", count=40_000, channels=8000),
            [Goal("cpu", BESIDE, most=0.25)]),
-    Target("PostgreSQL: lone commit / INSERT", partial(loads.on_postgres, count=1500, size=100),
-           [Goal("server", RIVAL, most=2.5)], partial(loads.insert, count=6000, size=100)),
+    *(Target("PostgreSQL: lone commit / INSERT", partial(loads.on_postgres, count=1500, size=100),
+             [Goal("server", RIVAL, most=2.5)], partial(loads.insert, count=6000, size=100), sync_ms)
+      for sync_ms in (0, 2)),
     *(Target(f"spooling job: {language}", partial(commands.spooling_job, language=language, count=5),
              [Goal("syncs", 5, most=1)]) for language in ("pub", "python")),
 
