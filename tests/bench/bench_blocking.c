@@ -6,7 +6,9 @@
 
 #include "tests/bench/measure.h"
 
-#define FLUSH_EVERY 1000 /* messages; the queue of a channel is bounded */
+/* The queue of a channel is bounded. */
+#define FLUSH_MESSAGES 1000
+#define FLUSH_BYTES (4 << 20)
 
 static const char body[1 << 20];
 
@@ -21,12 +23,13 @@ static tf_err publish_each(tf_relay *relay, long count)
 
 static tf_err publish_queued(tf_relay *relay, long count, size_t size, long channels)
 {
+    const long flush_every = size * FLUSH_MESSAGES > FLUSH_BYTES ? FLUSH_BYTES / (long)size : FLUSH_MESSAGES;
     tf_err err = TF_OK;
     for (long i = 0; err == TF_OK && i < count; i++) {
         char channel[32];
         (void)snprintf(channel, sizeof(channel), "bench/%ld", i % channels);
         err = tf_relay_publish(relay, channel, body, size, NULL, 0);
-        if (err == TF_OK && ((i + 1) % FLUSH_EVERY == 0 || i + 1 == count)) {
+        if (err == TF_OK && ((i + 1) % flush_every == 0 || i + 1 == count)) {
             err = tf_relay_flush(relay, TF_FOREVER);
         }
     }

@@ -128,10 +128,10 @@ def file_outcomes(site: Site, files: int, vehicles: int) -> Figures:
     files, vehicles, relay = site.scaled(files), site.scaled(vehicles), site.relay()
     site.twofold("send", relay.uri, "files/all", *(site.write(f"map{n}", b"%d" % n) for n in range(files)))
     for number in range(vehicles):
-        site.twofold("receive", relay.uri, "files/all", f"car{number}", "-n", files, "-i", f"car{number}.key",
+        site.twofold("receive", relay.uri, "files/*", f"car{number}", "-n", files, "-i", f"car{number}.key",
                      "--report", f"ops/car{number}/received")
     with site.measure(files * vehicles, [relay]) as figures:
-        output = site.twofold("cat", relay.uri, "files/all", "--results", "ops/*/received")
+        output = site.twofold("cat", relay.uri, "files/*", "--results", "ops/*/received")
     expect("lines", output.count(b"\n"), files * vehicles)
     return figures
 
