@@ -310,8 +310,30 @@ static int take_message(tf_cat_reader *r, source *s, const tf_node_event *event)
     return -1;
 }
 
+static void end_probe(tf_cat_reader *r)
+{
+    tf_remote_free(r->probed);
+    r->probed = NULL;
+}
+
+void tf_cat_reader_probe(tf_cat_reader *reader)
+{
+    if (reader->probed != NULL || tf_cat_reader_is_done(reader) || !reader->sources[reader->current].is_known) {
+        return;
+    }
+    const tf_slice name = tf_slice_str(reader->sources[reader->current].name);
+    if (tf_remote_find(reader->cli->peer, name, &reader->probed) == TF_OK &&
+        tf_remote_ask_read(reader->probed, INT64_MAX, INT64_MAX, 0) != TF_OK) {
+        end_probe(reader);
+    }
+}
+
 int tf_cat_reader_event(tf_cat_reader *reader, const tf_node_event *event)
 {
+    if (event->type == TF_EVENT_ANSWER) {
+        end_probe(reader);
+        return -1;
+    }
     source *s = event->cookie < reader->source_count ? &reader->sources[event->cookie] : NULL;
     if (s == NULL || is_finished(s) || event->channel != NULL) {
         return -1;
@@ -344,6 +366,7 @@ void tf_cat_reader_clear(tf_cat_reader *reader)
         free(reader->sources[i].refusal_code);
         free(reader->sources[i].refusal_text);
     }
+    end_probe(reader);
     free(reader->sources);
     reader->sources = NULL;
     reader->source_count = 0;

@@ -37,6 +37,7 @@ typedef struct tf_cat_reader {
     uint64_t cost;         /* of all messages so far */
     uint64_t current_cost; /* of those of the current channel */
     uint64_t planned_cost; /* `cost` when the room was last shared */
+    tf_remote *probed;     /* the channel of an unanswered probe, or NULL */
 } tf_cat_reader;
 
 /* state is NULL for a channel that was not listed. Its subscription then tells the state. */
@@ -44,6 +45,9 @@ int tf_cat_reader_add(tf_cat_reader *reader, tf_slice name, const tf_channel_sta
 /* Call it after the last channel was added. */
 int tf_cat_reader_start(tf_cat_reader *reader);
 int tf_cat_reader_event(tf_cat_reader *reader, const tf_node_event *event);
+/* A subscription that stalls gets no explanation, but a request does. So this asks for an empty range of the current
+ * channel, and the usual notices tell the user why that waits. */
+void tf_cat_reader_probe(tf_cat_reader *reader);
 bool tf_cat_reader_is_done(const tf_cat_reader *reader);
 /* Forgets the channels, so that others can be added. Call it before the node is freed. */
 void tf_cat_reader_clear(tf_cat_reader *reader);

@@ -7,7 +7,8 @@
 #include "node/hub/readers.h"
 
 #define HOLES_MAX 64u /* of one answer */
-#define LOOKS_MAX 4096u /* at channels that are not listed, for one answer */
+#define LOOKS_MAX 1024u /* at channels that are not listed, for one answer */
+#define PATTERN_LOOKS_MAX 4096u /* likewise with a pattern, which rules out a channel cheaply */
 
 tf_hub_list tf_hub_list_begin(const tf_port_call *call)
 {
@@ -78,11 +79,12 @@ static tf_err list_channels(const tf_port_call *call, tf_hub_request *request)
     }
     tf_hub_list items = tf_hub_list_begin(call);
     uint64_t position = args.after;
+    const size_t looks_max = args.pattern.len > 0 ? PATTERN_LOOKS_MAX : LOOKS_MAX;
     size_t looks = 0;
     while (hub->has_store && next_candidate(&hub->store, args.pattern, &position, &stored)) {
         bool listed = (args.pattern.len == 0 || tf_pattern_matches(args.pattern, stored.name)) &&
                       tf_hub_may_by_name(call->port, stored.name, TF_RIGHT_READ | TF_RIGHT_WRITE);
-        if (!listed && ++looks < LOOKS_MAX) {
+        if (!listed && ++looks < looks_max) {
             args.after = position;
             continue;
         }

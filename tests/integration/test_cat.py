@@ -4,6 +4,7 @@ import os
 import re
 
 import lib
+import postgres
 from lib import NEGATIVE, OK, REFUSED
 
 LARGE = lib.numbered_lines(1200, size=10_000)  # three times what cat may read ahead
@@ -15,9 +16,9 @@ def write_config(world, reader="p"):
     return world.write("relay.conf", "[store]\nsegment_size = 1MiB\n" + peers + RIGHTS.format(reader))
 
 
-def start(world):
+def start(world, *options):
     """The channel p/a is large, and p/b has one message."""
-    relay = world.relay("-c", write_config(world), allow=())
+    relay = world.relay("-c", write_config(world), *options, allow=())
     world.twofold("remote", "add", "r", relay.uri, "-i", world.key("pub")).succeeds()
     world.twofold("pub", "r", "p/a", stdin=b"\n".join(LARGE)).succeeds()
     world.twofold("pub", "r", "p/b", "small").succeeds()
@@ -100,6 +101,27 @@ def test_read_continues_after_a_restart_of_the_relay(world):
     relay.kill()
     world.relay("-c", write_config(world), allow=(), listen=relay.address)
     assert cat.finish(OK) == ([*LARGE, b"small"], "")
+
+
+@postgres.with_servers
+def test_read_that_stalls_without_its_database_says_so_and_continues(world, start_server):
+    server = start_server()
+    start(world, "--store", server.url)
+    cat = StalledCat(world, "p/*")
+    server.stop()
+    output = lib.Output(cat.pipe.raw)
+    cat.program.err.wait_match("waiting: .*unavailable")
+    server.start()
+    cat.program.succeeds()
+    assert output.wait_end().endswith(LARGE[-1] + b"\nsmall\n")
+
+
+def test_held_channel_says_that_it_waits(world):
+    relay = world.relay("-c", world.write("held.conf", '[channel "held"]\nread = any\nwrite = any\nmetered = no\n'))
+    world.pub(relay.uri, "held", "x").succeeds()
+    cat = world.twofold("cat", "-i", world.key("sub"), relay.uri + "?uplinks=lo&metered=lo", "held")
+    cat.err.wait_for("twofold cat: waiting: ")
+    assert cat.out.text() == ""
 
 
 def test_next_channels_are_read_while_the_output_waits(world):

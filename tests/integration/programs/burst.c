@@ -1,6 +1,6 @@
 /* burst KEYFILE URI CHANNEL COUNT ENDING: publishes one message and waits for a line of input. It then queues COUNT
- * messages, prints how many of those calls have sent something, and ends as in end_program. With the ENDING "done" it
- * finishes COUNT messages of the channel instead, and closes the client. */
+ * messages, prints how many of those calls have sent something, and closes the client. With the ENDING "pause" it waits for
+ * another line before it closes. With "done" it finishes COUNT messages of the channel instead of publishing. */
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -49,21 +49,6 @@ static bool finish(void)
     return sent_bytes() != before;
 }
 
-static void end_program(const char *ending)
-{
-    if (strcmp(ending, "exit") == 0) {
-        exit(0);
-    }
-    if (strcmp(ending, "fork") == 0) { /* neither process makes another call */
-        (void)fork();
-    } else if (strcmp(ending, "pause") == 0) {
-        (void)getchar();
-    } else if (strcmp(ending, "die") != 0) {
-        must(tf_relay_close(relay, TF_FOREVER));
-    }
-    _exit(0);
-}
-
 int main(int argc, char **argv)
 {
     if (argc != 6) {
@@ -82,5 +67,9 @@ int main(int argc, char **argv)
         sending_calls += consumes ? finish() : publish(channel);
     }
     (void)printf("%ld\n", sending_calls);
-    end_program(argv[5]);
+    if (strcmp(argv[5], "pause") == 0) {
+        (void)getchar();
+    }
+    must(tf_relay_close(relay, TF_FOREVER));
+    return 0;
 }
