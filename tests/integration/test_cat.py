@@ -42,7 +42,8 @@ class StalledCat:
 
 
 def deliveries(world):
-    return json.loads(world.twofold("status", "--data", world.path("relay"), "--json").succeeds())["totals"]["delivered"]
+    status = world.twofold("status", "--data", world.path("relay"), "--json").succeeds()
+    return json.loads(status)["totals"]["delivered"]
 
 
 def recreate(world, channel):

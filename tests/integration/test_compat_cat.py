@@ -1,4 +1,4 @@
-"""cat has the output, diagnostics and exit codes of the last release's, with a relay of either release and at a mirror."""
+"""cat has the last release's output, diagnostics and exit codes, at a relay of either release and at a mirror."""
 import datetime
 import json
 import unittest.mock

@@ -178,7 +178,7 @@ static size_t group_size(const setup *s)
 static void begin_prompt(setup *s, const tf_hub_config *config)
 {
     begin_with(s, config);
-    s->other = in_room(s, 12);
+    s->other = raw_new(&s->w, s->node, 12);
     raw_open(s->other, "other");
     s->node->stub.hold = true;
     send_many(s->raw, 8, 1);

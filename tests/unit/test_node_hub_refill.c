@@ -9,12 +9,12 @@ enum { SENDERS_MAX = 16, WINDOW_LARGE = 1000, STEP_US = 20, RUN_SYNCS = 400 };
 typedef struct load {
     tf_time sync;
     tf_time per_message; /* further time of a commit */
-    unsigned stall_each; /* every so many commits take 50 ms; 0: none */
     size_t senders;
     size_t window;
-    tf_time reaction; /* from an ack to the next message, and up to as long again */
-    tf_time period;   /* unless 0, the senders ignore acks and send at this interval */
-    bool is_random;   /* the period is only the mean */
+    tf_time reaction;    /* from an ack to the next message, and up to as long again */
+    tf_time period;      /* unless 0, the senders ignore acks and send at this interval */
+    unsigned stall_each; /* every so many commits take 50 ms; 0: none */
+    bool is_random;      /* the period is only the mean */
 } load;
 
 typedef struct sender {
