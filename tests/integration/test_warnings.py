@@ -126,12 +126,13 @@ def test_ticket_with_the_address_of_an_example_warns_in_a_terminal_and_the_log(w
 def pattern_without_any_read_right_is_logged(world, store):
     depot = start_depot(world, store)
     admit(world, depot, "alice")
-    for count, command in enumerate([("cat", "alice", "cars/*"), ("channel", "ls", "alice", "--json")], 1):
+    for command, ending in ((("cat", "alice", "cars/*/gps"), r" that matches the pattern.* name=cars/\*/gps"),
+                            (("channel", "ls", "alice", "--json"), " without its own name")):
         assert b"cars" not in world.twofold(*command).succeeds()
-        depot.relay.err.wait_for(UNREADABLE + " without its own name", count)
+        depot.relay.err.wait_match(UNREADABLE + ending)
     for pattern, *options in ("cars/*",), ("cars/car?/*", "--durable", "billing"):
         sub = world.twofold("sub", "alice", pattern, "--from", "first", *options)
-        depot.relay.err.wait_match(f"level=warn event=forbidden peer=alice.*{UNREADABLE}.*{re.escape(pattern)}")
+        depot.relay.err.wait_match(f"level=warn event=forbidden peer=alice.*{UNREADABLE}.*{re.escape(pattern)}\n")
         assert sub.is_running()
 
 
