@@ -53,11 +53,14 @@ def test_short_channel_is_read_in_one_page(world, start):
 
 @with_servers
 def test_pages_grow_with_more_channels_than_the_cache_holds(world, start):
+    released = releases.binary(world)
     server, _ = depot(world, start, 301, 1)
     server.sql(f"UPDATE twofold.channel SET name = 'parked/' || id WHERE name LIKE 'cars/%' AND name <> '{ONE}'")
     history.append(server, 2000)
     relay = world.relay("--store", server.url, data="renamed")
-    assert cat(world, relay, ONE, "--to", str(FIRST_PAGE)).count(b"\n") == FIRST_PAGE
+    # The last release's cat uses `read`, which ends exactly with the page. A subscription may go on to the next one.
+    first_page = releases.run(world, released, "cat", "-i", world.key("sub"), relay.uri, ONE, "--to", str(FIRST_PAGE))
+    assert first_page.succeeds().count(b"\n") == FIRST_PAGE
     assert cat(world, relay, "parked/*").count(b"\n") == 300
     assert rows_for_one_message(world, server, relay, FIRST_PAGE + 1) > FIRST_PAGE
 
@@ -157,4 +160,5 @@ def test_copy_joins_short_blocks(world, start):
     assert cat(world, world.relay("--store", server.url), "c/7").split() == [b"%d" % n * 500 for n in range(rounds)]
 
 
+releases.allow_build_time(globals())
 lib.main(globals())
