@@ -1,4 +1,5 @@
 """A narrower section that is appended to an example file takes effect, at a reload and at a start."""
+# sanitizers only in: all
 import json
 import signal
 from pathlib import Path

@@ -1,5 +1,6 @@
 """backup and restore of a store, store check and repair: what was acked is in a backup, what is damaged has a name, and the
 rest is saved."""
+# sanitizers only in: all
 import json
 import os
 import shutil

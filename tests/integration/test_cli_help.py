@@ -1,5 +1,6 @@
 """The help leads a new user to a first message, its examples work, and errors name the way that the README teaches.
 The examples use port 7420, as a reader's would."""
+# sanitizers only in: all
 import contextlib
 import json
 import os

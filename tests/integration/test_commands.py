@@ -1,4 +1,5 @@
 """Commands run at most once, and the operator sees their outcome: `sub --results` and `cat --results`."""
+# sanitizers only in: all
 import collections
 import contextlib
 import json

@@ -1,4 +1,5 @@
 """cat has the last release's output, diagnostics and exit codes, at a relay of either release and at a mirror."""
+# sanitizers only in: all
 import datetime
 import json
 import unittest.mock

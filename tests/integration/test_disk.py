@@ -1,5 +1,6 @@
 """What a disk can do to a relay: it fills up and empties again, it loses or alters what was written. The relay refuses
 what it cannot keep, goes on by itself, names what is lost and serves the rest; what was acked before is never missing."""
+# sanitizers only in: all
 # takes long
 import contextlib
 import glob

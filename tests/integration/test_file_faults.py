@@ -1,6 +1,7 @@
 """With the example files, no partial file ever appears, and each file arrives once a fault has ended.
 
 Links are slowed so that a fault falls within a transfer. The results must be the same if it comes later."""
+# sanitizers only in: all
 # takes long
 import contextlib
 import functools

@@ -1,4 +1,5 @@
 """`twofold send` and `twofold receive`: versions, names, modes, bad parts, and who has a file."""
+# sanitizers only in: all
 import contextlib
 import hashlib
 import json

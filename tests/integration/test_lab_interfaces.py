@@ -1,4 +1,5 @@
 """Vehicles that keep their uplinks in the lab: Machine(uplinks=...), and `interfaces` in a scenario."""
+# sanitizers only in: all
 import contextlib
 import json
 import random

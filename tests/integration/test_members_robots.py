@@ -1,4 +1,5 @@
 """A group with the file of `twofold example robot`: calls, lent objects, video, live data and clones."""
+# sanitizers only in: all
 import glob
 import shutil
 import signal

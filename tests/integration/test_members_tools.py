@@ -1,4 +1,5 @@
 """What the users of a group see: `twofold members`, the warnings about their mistakes, the chat and files."""
+# sanitizers only in: all
 import json
 import os
 import subprocess

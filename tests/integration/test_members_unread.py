@@ -1,4 +1,5 @@
 """The example files keep messages for each listed member. `ann` writes, `bob` reads and `keeper` keeps."""
+# sanitizers only in: all
 import os
 import pathlib
 import shlex

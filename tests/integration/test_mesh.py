@@ -1,4 +1,5 @@
 """Members, circuits and transit relays on loopback."""
+# sanitizers only in: all
 # takes long
 import json
 import os

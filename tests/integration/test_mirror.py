@@ -1,4 +1,5 @@
 """N8, N9: a mirror follows its home."""
+# sanitizers only in: all
 import shutil
 import signal
 import socket

@@ -1,4 +1,5 @@
 """Relays on PostgreSQL while relays, backends and servers fail (S13)."""
+# sanitizers only in: all
 # takes long
 import contextlib
 import json

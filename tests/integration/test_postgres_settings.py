@@ -1,4 +1,5 @@
 """Relays on PostgreSQL under unusual settings of the server, the database and the role, also when these change."""
+# sanitizers only in: all
 import contextlib
 import os
 import shutil

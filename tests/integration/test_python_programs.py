@@ -1,4 +1,5 @@
 """Python programs as processes: installation, the examples through outages, Ctrl-C, exit and fork."""
+# sanitizers only in: all
 # needs all cores
 import json
 import os

@@ -1,4 +1,5 @@
 """Recovery neither destroys nor hides what is still readable, and says how much it could not recover."""
+# sanitizers only in: all
 import contextlib
 import glob
 import itertools

@@ -1,4 +1,5 @@
 """A restore readmits nobody: the relay repeats the lost changes, or holds all enrolled peers."""
+# sanitizers only in: all
 import json
 import os
 import pathlib

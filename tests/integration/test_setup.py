@@ -1,4 +1,5 @@
 """`twofold example` with its flags, and the fleets and groups that the manual starts with them."""
+# sanitizers only in: all
 import contextlib
 import json
 import os

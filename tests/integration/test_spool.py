@@ -1,4 +1,5 @@
 """pub --spool: what pub has read and spooled is stored once, in order, whatever kills it, its relay or its connection."""
+# sanitizers only in: all
 # takes long
 import ctypes
 import json

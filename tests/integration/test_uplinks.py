@@ -1,4 +1,5 @@
 """A client with the uplinks pa0 (the default route), pa1 and pa2, each behind its own NAT. Needs root."""
+# sanitizers only in: all
 # takes long
 import functools
 import itertools

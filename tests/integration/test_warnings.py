@@ -1,4 +1,5 @@
 """Mistakes that are valid cause a warning, and the example files and the manual's recipes cause none."""
+# sanitizers only in: all
 import json
 import os
 import pty

@@ -1,5 +1,6 @@
 """max_size, keep_for and `channel rewind`: one table of cases on a disk, and on PostgreSQL with two relays. Where a
 case loses one of two relays, the only relay of a disk starts again."""
+# sanitizers only in: all
 # takes long
 import datetime
 import json

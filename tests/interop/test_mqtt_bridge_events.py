@@ -1,5 +1,6 @@
 """A bridge with only `broker` and `push` goes through a table of events, on both stores. A subscriber at Mosquitto
 must get every message, each topic in order, and each message of QoS 2 once."""
+# sanitizers only in: all
 # takes long
 import collections
 import contextlib

@@ -1,4 +1,5 @@
 """Bridges to brokers that fail, refuse, or set limits; TLS, reloads, a full store and PostgreSQL."""
+# sanitizers only in: all
 import os
 import signal
 import socket

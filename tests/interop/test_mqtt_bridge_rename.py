@@ -1,4 +1,5 @@
 """Renamed [bridge] sections, judged by a subscriber at Mosquitto and by the commands that waited there."""
+# sanitizers only in: all
 import json
 import math
 import os

@@ -1,5 +1,6 @@
 """Which MQTT clients hold messages in a store that is short of space, with default settings. On PostgreSQL, the store
 has a max_size, and the publisher is at another relay than the sessions."""
+# sanitizers only in: all
 import concurrent.futures
 import contextlib
 import re

@@ -1,5 +1,6 @@
 """Who may do what, under each example file and under files that have lost their rules. The Unix users are made up, in
 a mount namespace of the relay, so these tests need root."""
+# sanitizers only in: all
 import base64
 import hashlib
 import os

@@ -1,4 +1,5 @@
 """keep_unread with each kind of reader, and how the relay reports and releases the readers that are behind."""
+# sanitizers only in: all
 import shlex
 import signal
 import subprocess

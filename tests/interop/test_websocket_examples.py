@@ -1,5 +1,6 @@
 """The chat page in Chromium, the clients in the manual, and the lint and type check of all their JavaScript.
 Screenshots go to tests/interop/websocket in the build folder."""
+# sanitizers only in: all
 import os
 import re
 import shutil

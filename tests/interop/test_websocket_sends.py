@@ -1,4 +1,5 @@
 """Sending and receiving through the gateway with the npm clients `ws` and `phoenix`."""
+# sanitizers only in: all
 import datetime
 import json
 import random
