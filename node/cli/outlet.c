@@ -10,6 +10,8 @@
 
 #include <event2/event.h>
 
+#define PIECE_MAX ((size_t)64 << 10) /* what a pipe holds by default */
+
 static bool is_ready(int fd, short events, tf_time wait)
 {
     return poll(&(struct pollfd){.fd = fd, .events = events}, 1, (int)((wait + TF_MS - 1) / TF_MS)) > 0;
@@ -27,12 +29,13 @@ static void on_event(evutil_socket_t fd, short what, void *ctx)
 
 /* Setting O_NONBLOCK would affect every process that shares the descriptor, so open it again where that is possible.
  * Otherwise we rely on poll, after which a pipe or socket has room for PIPE_BUF bytes. */
-static int private_copy(int fd)
+static void copy_descriptor(tf_outlet *outlet, int fd)
 {
     char path[32];
     (void)snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
-    int copy = ptsname(fd) != NULL ? -1 : open(path, O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
-    return copy >= 0 ? copy : fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    const int copy = ptsname(fd) != NULL ? -1 : open(path, O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+    outlet->can_block = copy < 0;
+    outlet->fd = copy >= 0 ? copy : fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
 }
 
 void tf_outlet_open(tf_outlet *outlet, int fd, tf_node *node)
@@ -47,7 +50,7 @@ void tf_outlet_open(tf_outlet *outlet, int fd, tf_node *node)
     if (outlet->stream == NULL) {
         return;
     }
-    outlet->fd = private_copy(fd);
+    copy_descriptor(outlet, fd);
     outlet->writable = event_new(tf_node_loop(node), outlet->fd, EV_WRITE, on_event, outlet);
     outlet->hangup = event_new(tf_node_loop(node), outlet->fd, EV_READ, on_event, outlet);
     if (outlet->fd < 0 || outlet->writable == NULL || outlet->hangup == NULL || event_add(outlet->hangup, NULL) != 0) {
@@ -101,17 +104,30 @@ static ssize_t write_file(const tf_outlet *outlet)
     return (ssize_t)outlet->len;
 }
 
-/* Each write is atomic, and ends with a whole line if one fits. */
-static ssize_t write_part(const tf_outlet *outlet)
+/* Lines of up to PIPE_BUF bytes are written atomically, so that programs can share a pipe. A longer line cannot be, and
+ * goes out in larger pieces. */
+static size_t part_length(const tf_outlet *outlet)
 {
     const char *part = outlet->bytes + outlet->written;
-    size_t len = outlet->len - outlet->written;
-    if (len > PIPE_BUF) {
-        const char *end = memrchr(part, '\n', PIPE_BUF);
-        len = end == NULL ? PIPE_BUF : (size_t)(end - part) + 1;
+    const size_t left = outlet->len - outlet->written;
+    if (left <= PIPE_BUF) {
+        return left;
     }
-    errno = EAGAIN;
-    return is_ready(outlet->fd, POLLOUT, 0) ? write(outlet->fd, part, len) : -1;
+    const size_t most = outlet->can_block ? PIPE_BUF : left < PIECE_MAX ? left : PIECE_MAX;
+    const char *end = memrchr(part, '\n', PIPE_BUF);
+    if (end == NULL) {
+        end = memchr(part + PIPE_BUF, '\n', most - PIPE_BUF);
+    }
+    return end == NULL ? most : (size_t)(end - part) + 1;
+}
+
+static ssize_t write_part(const tf_outlet *outlet)
+{
+    if (outlet->can_block && !is_ready(outlet->fd, POLLOUT, 0)) {
+        errno = EAGAIN;
+        return -1;
+    }
+    return write(outlet->fd, outlet->bytes + outlet->written, part_length(outlet));
 }
 
 bool tf_outlet_write(tf_outlet *outlet)

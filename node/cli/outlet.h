@@ -16,6 +16,7 @@ typedef struct tf_outlet {
     int error; /* errno of a failed write; later output is discarded */
     bool reader_gone;
     bool is_file;
+    bool can_block; /* the descriptor is shared with other processes */
     struct event *writable;
     struct event *hangup;
 } tf_outlet;

@@ -429,6 +429,7 @@ int tf_cmd_receive(int argc, char **argv)
 {
     tf_options o;
     receiver r = {.cli = {.command = "receive"}, .confirmer = {.cli = &r.cli}};
+    tf_edge_mem_keep();
     if (!tf_options_parse(&o, tf_receive_flags, argc, argv, &r) || !check_arguments(&r, &o)) {
         return TF_EXIT_USAGE;
     }

@@ -8,6 +8,8 @@
 
 #include "paths/system.h"
 
+#define KEPT_BYTES (8 << 20) /* several of the largest messages */
+
 static void *edge_alloc(void *ctx, size_t size)
 {
     (void)ctx;
@@ -30,6 +32,14 @@ void tf_edge_mem_trim(void)
 {
 #ifdef __GLIBC__
     (void)malloc_trim(0);
+#endif
+}
+
+void tf_edge_mem_keep(void)
+{
+#ifdef __GLIBC__
+    (void)mallopt(M_MMAP_THRESHOLD, KEPT_BYTES);
+    (void)mallopt(M_TRIM_THRESHOLD, KEPT_BYTES);
 #endif
 }
 

@@ -105,6 +105,31 @@ def test_o4_commands_work_with_stdout_and_stderr_full(world):
             terminate(program, status)
 
 
+def test_lines_of_any_length_pass_a_pipe_and_a_socket(world):
+    relay = world.relay()
+    sizes = 0, 4094, 4095, 4096, 1, 10_000, 65_535, 65_536, 100, 100, 1_000_000, 3
+    text = b"".join(os.urandom(size).hex().encode()[:size] + b"\n" for size in sizes)
+    world.pub(relay.uri, "c", stdin=text).succeeds()
+    for make in os.pipe, socket_pair:
+        with ends_of(make) as (source, sink):
+            program = client(world, "cat", relay.uri, "c", stdout=sink)
+            sink.close()
+            assert source.read() == text
+            program.succeeds()
+
+
+def test_commands_that_share_a_pipe_keep_short_lines_whole(world):
+    relay = world.relay()
+    lines = [b"%05d" % number * (1 + number * 7 % 819) for number in range(1000)]  # up to 4096 bytes with the newline
+    world.pub(relay.uri, "c", stdin=b"\n".join(lines)).succeeds()
+    with ends_of(os.pipe) as (source, sink):
+        programs = [client(world, "cat", relay.uri, "c", stdout=sink) for _ in range(3)]
+        sink.close()
+        assert sorted(source.read().splitlines()) == sorted(lines * 3)
+        for program in programs:
+            program.succeeds()
+
+
 def test_o14_sub_exits_when_its_reader_has_gone(world):
     relay = world.relay()
     world.pub(relay.uri, "c", "one").succeeds()
