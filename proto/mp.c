@@ -370,10 +370,20 @@ static size_t utf8_char(tf_slice text)
     return 1 + tail.bytes;
 }
 
+static bool starts_with_ascii_word(tf_slice text)
+{
+    uint64_t word = 0;
+    if (text.len < sizeof(word)) {
+        return false;
+    }
+    memcpy(&word, text.data, sizeof(word));
+    return (word & UINT64_C(0x8080808080808080)) == 0;
+}
+
 bool tf_utf8_is_valid(tf_slice text)
 {
     while (text.len > 0) {
-        size_t len = utf8_char(text);
+        size_t len = starts_with_ascii_word(text) ? sizeof(uint64_t) : utf8_char(text);
         if (len == 0) {
             return false;
         }

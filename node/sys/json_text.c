@@ -5,6 +5,9 @@
 #include "node/sys/unsafe_text.h"
 #include "proto/mp.h"
 
+#define CHUNK ((size_t)1024) /* bytes of output that are written at once */
+#define BASE64_STEP (CHUNK / 4 * 3)
+
 size_t tf_json_escape(tf_slice text, size_t at, char out[TF_JSON_ESCAPE_MAX])
 {
     const uint8_t c = text.data[at];
@@ -21,24 +24,42 @@ size_t tf_json_escape(tf_slice text, size_t at, char out[TF_JSON_ESCAPE_MAX])
     return unsafe.len;
 }
 
-/* `sub --json` runs this for every message. Jansson would cost several times as much. */
-static void put_json_string(FILE *out, tf_slice text)
+/* Escapes only what JSON requires, in the shortest way. */
+static size_t shortest_escape(tf_slice text, size_t at, char out[TF_JSON_ESCAPE_MAX])
+{
+    const uint8_t c = text.data[at];
+    if (c == '\b' || c == '\f' || c == '\r') {
+        out[0] = '\\';
+        out[1] = (char)(c == '\b' ? 'b' : c == '\f' ? 'f' : 'r');
+        out[2] = '\0';
+        return 1;
+    }
+    return c > '~' ? 0 : tf_json_escape(text, at, out);
+}
+
+/* Saves a call for most bytes. The characters of unsafe_text.h begin with 0xc2 or 0xe2. */
+static bool may_need_escape(uint8_t c)
+{
+    return c < ' ' || c == '"' || c == '\\' || c == 0x7f || c == 0xc2 || c == 0xe2;
+}
+
+/* This runs for every message. Jansson would cost several times as much. */
+static void put_json_string(FILE *out, tf_slice text, typeof(tf_json_escape) *escape_at)
 {
     (void)putc_unlocked('"', out);
     for (size_t at = 0; at < text.len;) {
-        char escape[TF_JSON_ESCAPE_MAX];
-        const uint8_t c = text.data[at];
-        const bool is_plain = c >= ' ' && c <= '~' && c != '"' && c != '\\'; /* saves a call for most bytes */
-        const size_t len = is_plain ? 0 : tf_json_escape(text, at, escape);
-        if (len == 0) {
-            (void)putc_unlocked(c, out);
-            at++;
-            continue;
+        char chunk[CHUNK + TF_JSON_ESCAPE_MAX];
+        char *end = chunk;
+        while (at < text.len && end < chunk + CHUNK) {
+            const size_t len = may_need_escape(text.data[at]) ? escape_at(text, at, end) : 0;
+            if (len == 0) {
+                *end++ = (char)text.data[at++];
+            } else {
+                end += end[1] == 'u' ? TF_JSON_ESCAPE_MAX - 1 : 2;
+                at += len;
+            }
         }
-        for (size_t i = 0; escape[i] != '\0'; i++) {
-            (void)putc_unlocked(escape[i], out);
-        }
-        at += len;
+        (void)fwrite(chunk, 1, (size_t)(end - chunk), out);
     }
     (void)putc_unlocked('"', out);
 }
@@ -46,9 +67,9 @@ static void put_json_string(FILE *out, tf_slice text)
 static void put_base64(FILE *out, tf_slice bytes)
 {
     (void)putc_unlocked('"', out);
-    for (size_t i = 0; i < bytes.len; i += 48) {
-        unsigned char text[68];
-        size_t part = bytes.len - i < 48 ? bytes.len - i : 48;
+    for (size_t i = 0; i < bytes.len; i += BASE64_STEP) {
+        unsigned char text[CHUNK + 1];
+        size_t part = bytes.len - i < BASE64_STEP ? bytes.len - i : BASE64_STEP;
         int len = EVP_EncodeBlock(text, bytes.data + i, (int)part);
         (void)fwrite(text, 1, (size_t)len, out);
     }
@@ -57,7 +78,20 @@ static void put_base64(FILE *out, tf_slice bytes)
 
 void tf_put_json_text(FILE *out, tf_slice text)
 {
-    (tf_utf8_is_valid(text) ? put_json_string : put_base64)(out, text);
+    if (tf_utf8_is_valid(text)) {
+        put_json_string(out, text, tf_json_escape);
+    } else {
+        put_base64(out, text);
+    }
+}
+
+void tf_put_json_body(FILE *out, tf_slice body, bool is_text)
+{
+    if (is_text) {
+        put_json_string(out, body, shortest_escape);
+    } else {
+        put_base64(out, body);
+    }
 }
 
 void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes)
@@ -65,7 +99,7 @@ void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes)
     bool text = tf_utf8_is_valid(bytes);
     (void)fprintf(out, ",\"%s%s\":", name, text ? "" : "_base64");
     if (text) {
-        put_json_string(out, bytes);
+        put_json_string(out, bytes, tf_json_escape);
     } else {
         put_base64(out, bytes);
     }

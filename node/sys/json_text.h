@@ -1,4 +1,4 @@
-/* Writes bytes as JSON strings that are safe on a terminal. */
+/* Writes bytes as JSON strings. All but tf_put_json_body are safe on a terminal. */
 #ifndef TF_NODE_SYS_JSON_TEXT_H
 #define TF_NODE_SYS_JSON_TEXT_H
 
@@ -13,6 +13,8 @@
 size_t tf_json_escape(tf_slice text, size_t at, char out[TF_JSON_ESCAPE_MAX]);
 /* A JSON string, in base64 if the text is not UTF-8. */
 void tf_put_json_text(FILE *out, tf_slice text);
+/* The shortest JSON string for a text, which must be UTF-8. Other bytes are written in base64. */
+void tf_put_json_body(FILE *out, tf_slice body, bool is_text);
 /* ,"name":"text", or ,"name_base64": where it is no UTF-8. */
 void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes);
 

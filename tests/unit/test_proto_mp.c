@@ -521,6 +521,8 @@ START_TEST(mp_utf8_is_judged_by_rfc_3629)
         {"e28241", false},   {"f08fbfbf", false},  {"f0908080", true},    {"f48fbfbf", true},
         {"f4908080", false}, {"f5808080", false},  {"f0908041", false},   {"f09080", false},
         {"ff", false},       {"41e282ac42", true}, {"41e282ac80", false},
+        {"4142434445464748", true}, {"41424344454647ff", false}, {"4142434445464748ff", false},
+        {"41424344454647c3a9", true}, {"414243444546474849c3", false},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         uint8_t buf[16];
