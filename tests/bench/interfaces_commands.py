@@ -1,5 +1,6 @@
 """Runners of tests/bench/interfaces that use the commands of the program, and other short jobs."""
 import datetime
+import os
 import sys
 import time
 
@@ -99,7 +100,8 @@ def pub(site: Site, count: int, size: int, options: tuple[str, ...] = ()) -> Fig
 def sub(site: Site, count: int, size: int, channels: int = 1, options: tuple[str, ...] = ()) -> Figures:
     channels, relay = site.scaled(channels), site.relay()
     count = site.scaled(count // channels) * channels
-    fill(site, relay, count, size, channels)
+    with site.fast_disk():
+        fill(site, relay, count, size, channels)
     with site.measure(count, [relay]) as figures:
         output = site.twofold("sub", relay.uri, "bench/*" if channels > 1 else "bench/0", "--from", "first",
                               "-n", count, *options)
@@ -121,6 +123,28 @@ def live_readers(site: Site, count: int, readers: int, rate: int) -> Figures:
         expect("exit codes", {process.wait() for process in processes}, {0})
     expect("the outputs", {path.read_bytes() for path in outputs}, {b"first\n" + content})
     return figures
+
+
+def agent(site: Site, count: int) -> Figures:
+    count, relay = site.count(count, 1), site.relay()
+    site.twofold("pub", relay.uri, "cmd", "-f", site.write("input", b"stop\n" * count))
+    with site.measure(count, [relay]) as figures:
+        output = site.twofold("sub", relay.uri, "cmd", "--exec", "echo", "--results", "ops/results", "-n", count)
+    expect("the commands' output", output, b"\n" * count)
+    return figures
+
+
+def transfer(site: Site, command: str, count: int, size: int) -> Figures:
+    """The figures are those of `send` or `receive` for a file."""
+    count, relay = site.count(count, 1), site.relay()
+    files = [site.write(f"map{number}", os.urandom(size)) for number in range(count)]
+    figures = {}
+    for step, *arguments in ("send", "files/all", *files), ("receive", "files/*", "received", "-n", count):
+        with site.measure(count, [relay]) as figures[step]:
+            site.twofold(step, relay.uri, *arguments, env=site.slow_disk())
+    for file in files:
+        expect(file.name, (site.folder / "received/all" / file.name).read_bytes(), file.read_bytes())
+    return figures[command]
 
 
 def file_outcomes(site: Site, files: int, vehicles: int) -> Figures:

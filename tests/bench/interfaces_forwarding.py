@@ -1,4 +1,4 @@
-"""Runners of tests/bench/interfaces for `twofold forward`, beside `ssh -L`.
+"""Runners of tests/bench/interfaces for `twofold forward`, beside `ssh -L` and socat.
 
 The service and its client are this process, so the figures are those of the tunnel's two ends."""
 import contextlib
@@ -53,6 +53,18 @@ class Sshd(bench.Listening):
         settings = (f"ListenAddress={LOOPBACK}:{self.port}", f"AuthorizedKeysFile={self.key}.pub", "StrictModes=no",
                     "PidFile=none", "UsePAM=yes")
         return [installed("sshd"), "-De", "-f", "none", "-h", str(self.key), *("-o" + each for each in settings)]
+
+
+class Socat(bench.Server):
+    """Forwards the datagrams of its first client."""
+
+    def __init__(self, port: int, target: int) -> None:
+        super().__init__()
+        self.addresses = f"UDP4-LISTEN:{port},bind={LOOPBACK}", f"UDP4:{LOOPBACK}:{target}"
+
+    def start(self) -> None:
+        self.spawn([installed("socat"), "-d", "-d", *self.addresses])
+        bench.wait_until(lambda: "listening on" in self.log(), self.process, "socat")
 
 
 def serve(site: Site, server: socketserver.BaseServer) -> int:
@@ -117,14 +129,19 @@ def echoes(client: socket.socket, data: bytes) -> bool:
     return False
 
 
-def udp(site: Site, count: int) -> Figures:
+def udp(site: Site, system: str, count: int) -> Figures:
     count, port = site.scaled(count), bench.free_port()
     service = serve(site, socketserver.UDPServer((LOOPBACK, 0), Echo))
-    relay, end = forward(site, f"udp:{LOOPBACK}:{service}", port, is_far=False)
+    if system == "socat":
+        server = site.start(Socat(port, service))
+        port, target = bench.free_port(), port
+        end = site.start(Socat(port, target)).process
+    else:
+        server, end = forward(site, f"udp:{LOOPBACK}:{service}", port, is_far=False)
     client = site.enter_context(socket.socket(type=socket.SOCK_DGRAM))
     client.connect((LOOPBACK, port))
     client.settimeout(1)
-    bench.wait_until(lambda: echoes(client, b"probe"), end, "forward")
-    with site.measure(count, [relay], [end.pid]) as figures:
+    bench.wait_until(lambda: echoes(client, b"probe"), end, system)
+    with site.measure(count, [server], [end.pid]) as figures:
         expect("echoes", sum(echoes(client, b"%0100d" % number) for number in range(count)), count)
     return figures

@@ -5,6 +5,7 @@ from pathlib import Path
 import bench
 from interfaces_loads import generate, heads
 from interfaces_site import Figures, Site, expect, installed, tool
+from mqtt import wire
 from websocket import raw
 
 # By default Mosquitto drops messages when 1000 wait for a subscriber, and delays small packets.
@@ -40,6 +41,22 @@ def mqtt_readers(site: Site, system: str, count: int, qos: int, readers: int, si
     with site.measure(count * readers, [server]) as figures:
         site.run(tool("peer-mosquitto"), "pub", *common, "-w", window, "-s", size)
         figures["rate"] = bench.finish(subscriber, "the subscriber")["delivered_per_s"]
+    return figures
+
+
+def mqtt_retain(site: Site, system: str, count: int, window: int) -> Figures:
+    """Sets a new topic with each message, at QoS 1. The client is this process, so its CPU is not counted."""
+    count, (server, port), body = site.count(count, window), start_broker(site, system), bytes(100)
+    packets = [wire.publish(4, f"state/{number}", body, 1, number % window + 1, retain=True) for number in range(count)]
+    client = wire.Connection(port, 4).connect("bench")
+    site.callback(client.close)
+    with site.measure(count, [server]) as figures:
+        for first in range(0, count, window):
+            client.send(*packets[first:first + window])
+            for _ in range(window):
+                client.expect(wire.PUBACK)
+    client.subscribe(f"state/{count - 1}")
+    client.receive(payload=body, retain=True)
     return figures
 
 

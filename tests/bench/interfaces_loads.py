@@ -6,12 +6,13 @@ from typing import Any
 
 import bench
 from fleet_jetstream import JetStream
-from interfaces_site import Figures, Site, expect, language_packages, tool
+from interfaces_site import Figures, Run, Site, expect, language_packages, tool
 from nats_driver import prepare_nats
 
 COMPILER_FLAGS = {"c": (), "go": (), "node": (), "rust": ("-O",), "python": (), "aio": ()}
 PEERS = {"redis-py": Site.redis, "nats.js": lambda site: site.start(JetStream())}  # clients, and their servers
 REDIS_DRIVER = os.path.join(bench.ROOT, "tests", "bench", "peers", "redis_driver.py")
+BUSY_FOR_EACH_CORE = 2
 
 
 def generate(site: Site, figures: Figures, *command: object) -> None:
@@ -35,6 +36,13 @@ def native(site: Site, count: int, window: int, connections: int = 1, rate: int 
     return figures
 
 
+def overloaded(site: Site, run: Run) -> Figures:
+    """Runs a load beside busy loops. They also end by themselves, in case this script is killed."""
+    for _ in range(BUSY_FOR_EACH_CORE * len(os.sched_getaffinity(0))):
+        site.spawn(sys.executable, "-c", f"import signal\nsignal.alarm({bench.HANG})\nwhile True: pass")
+    return run(site)
+
+
 def hiredis(site: Site, count: int, window: int, connections: int = 1, size: int = 128) -> Figures:
     count, server = site.count(count, window * connections), site.redis()
     with site.measure(count, [server]) as figures:
@@ -45,7 +53,8 @@ def hiredis(site: Site, count: int, window: int, connections: int = 1, size: int
 
 def hiredis_replay(site: Site, count: int, size: int) -> Figures:
     count, server = site.scaled(count), site.redis()
-    site.run(tool("peer-redis"), "pub", "-p", server.port, "-n", count, "-w", 100, "-s", size)
+    with site.fast_disk():
+        site.run(tool("peer-redis"), "pub", "-p", server.port, "-n", count, "-w", 100, "-s", size)
     with site.measure(count, [server]) as figures:
         site.run(tool("peer-redis"), "sub", "-p", server.port, "-n", count)
     return figures
@@ -85,6 +94,26 @@ def queued(site: Site, count: int, size: int) -> Figures:
     return figures
 
 
+def confirm_each(site: Site, count: int) -> Figures:
+    count, relay = site.count(count, 1), site.relay()
+    fill(site, relay, count, 100, 1)
+    site.twofold("pub", relay.uri, "bench/0", "unread")
+    with site.measure(count, [relay]) as figures:
+        site.run(tool("bench_blocking"), relay.uri, site.key, count, "confirm")
+    expect("the next message", site.twofold("sub", relay.uri, "bench/0", "--durable", "bench", "-n", 1), b"unread\n")
+    return figures
+
+
+def redis_confirm_each(site: Site, count: int) -> Figures:
+    count, server = site.count(count, 1), site.redis()
+    client = connect(site, "redis-py", server)
+    client.do("flood", "bench/0", count, 100, 1000)
+    with site.measure(count, [server], [client.process.pid]) as figures:
+        client.do("subscribe", "bench/0", durable="bench")
+        client.do("confirm_each", count)
+    return figures
+
+
 def connect(site: Site, language: str, server: Any, **options: str) -> language_packages.Driver:
     """The language is one of twofold's clients, or one of PEERS."""
     if language in PEERS:
@@ -99,7 +128,7 @@ def server_for(site: Site, language: str) -> Any:
 
 
 def publish(site: Site, language: str, count: int, size: int, window: int = 1, **options: str) -> Figures:
-    """C and blocking Python have only the window 1."""
+    """C and blocking Python have only the window 1, and Rust only 1000."""
     count, server = site.count(count, window), server_for(site, language)
     client = connect(site, language, server, **options)
     client.do("flood", "warm" if language == "c" else "bench", window, size, window)  # C's ids would repeat
@@ -112,16 +141,18 @@ def publish(site: Site, language: str, count: int, size: int, window: int = 1, *
     return figures
 
 
-def consume(site: Site, language: str, count: int, channels: int = 1) -> Figures:
-    """A durable subscriber takes each message and calls `done`."""
+def consume(site: Site, language: str, count: int, channels: int = 1, is_durable: bool = True) -> Figures:
+    """A subscriber takes each message and calls `done`."""
+    options = {"durable": "bench"} if is_durable else {}
     channels, server = site.scaled(channels), server_for(site, language)
     count, client = site.scaled(count // channels) * channels, connect(site, language, server)
-    if language in PEERS:
-        client.do("flood", "bench/0", count, 100, 1000)
-    else:
-        fill(site, server, count, 100, channels)
+    with site.fast_disk():
+        if language in PEERS:
+            client.do("flood", "bench/0", count, 100, 1000)
+        else:
+            fill(site, server, count, 100, channels)
     with site.measure(count, [server], [client.process.pid]) as figures:
-        client.do("subscribe", "bench/*" if channels > 1 else "bench/0", durable="bench", start="first")
+        client.do("subscribe", "bench/*" if channels > 1 else "bench/0", start="first", **options)
         client.do("drain", count - 1)
         expect("the last message", client.do("next")[1], str(count // channels))
         client.do("flush")

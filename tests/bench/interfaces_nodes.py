@@ -28,9 +28,12 @@ def bridge_far(site: Site, direction: str, count: int, channels: int) -> Figures
 
 
 def group(site: Site, count: int, size: int) -> Figures:
-    """One member writes to all others on a LAN. The server is the writer's node. Needs root."""
+    """One member writes to all others on a LAN. The server is the writer's node. Needs root.
+
+    The syncs are those of all nodes."""
     lib.TWOFOLD = os.environ["TWOFOLD"] = site.program
-    count, world = site.scaled(count), lib.World()
+    count, world = site.count(count, min(count, 100)), lib.World()
+    world.env.update(site.slow_disk())
     network = site.enter_context(group_site.open_site(world))
     site.callback(world.close, False)
     writer, *readers = network.add(*(f"m{number}" for number in range(MEMBERS)))

@@ -106,6 +106,13 @@ class Site(contextlib.ExitStack):
     def slow_disk(self) -> dict[str, str]:
         return self.counting() if self.sync_ms else {}
 
+    @contextlib.contextmanager
+    def fast_disk(self) -> Iterator[None]:
+        """Suspends the delay of syncs, to store the messages that a run then reads."""
+        self.disk.sync_us = 0
+        yield
+        self.disk.sync_us = self.sync_ms * 1000
+
     # Servers
 
     def start(self, server: bench.Server) -> Any:

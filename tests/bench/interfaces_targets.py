@@ -43,6 +43,11 @@ def control(name: str, sync_ms: int, **shape: int | str) -> Target:
     return Target(f"control: {name}", partial(loads.native, **shape), [goal], sync_ms=sync_ms)
 
 
+def overload(name: str, run: Run) -> Target:
+    return Target(f"control: overloaded CPU, {name}", partial(loads.overloaded, run=run),
+                  [Goal("rate", BESIDE, least=UNHARMED)], sync_ms=10)
+
+
 def against_redis(connections: int, window: int, count: int, sync_ms: int, least: float) -> Target:
     shape = {"count": count, "window": window, "connections": connections}
     return Target(f"twofold / Redis: {connections} x window {window}", partial(loads.native, **shape),
@@ -65,6 +70,9 @@ TARGETS = [
     control("lone sender", 10, count=10_000, window=1),
     control("300 a second", 10, count=400, window=100, rate=300),
     control("300 a second, priority high", 10, count=400, window=100, rate=300, config=HIGH),
+    control("overloaded relay, 16 x window 1000", 10, count=160_000, window=1000, connections=16),
+    overload("MQTT, window 20", partial(gateways.mqtt, count=100_000, window=20)),
+    overload("16 x window 1", partial(loads.native, count=100_000, window=1, connections=16)),
 
     Target("C: queued publish", partial(loads.queued, count=50_000, size=100), [Goal("cpu", BESIDE, most=0.25)]),
     Target("C: done on 8,000 channels", partial(loads.consume, language="c", count=40_000, channels=8000),

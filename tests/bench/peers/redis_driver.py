@@ -28,21 +28,30 @@ class Commands:
                 target.execute()
             left -= batch
 
-    def subscribe(self, stream: str, *_: str) -> None:
-        self.stream = stream
+    def subscribe(self, stream: str, *options: str) -> None:
+        self.stream, self.is_durable, self.last_id = stream, "durable=bench" in options, b"0"
         self.client.xgroup_create(stream, "bench", id="0")
 
     def next(self) -> tuple[str, int]:
-        if not self.unread:
+        if not self.unread and self.is_durable:
             self.flush()
             self.unread += self.client.xreadgroup("bench", "reader", {self.stream: ">"}, BATCH)[0][1]
-        self.finished.append(self.unread.popleft()[0])
+        elif not self.unread:
+            self.unread += self.client.xread({self.stream: self.last_id}, BATCH)[0][1]
+        self.last_id = self.unread.popleft()[0]
+        if self.is_durable:
+            self.finished.append(self.last_id)
         self.taken += 1
         return self.stream, self.taken
 
     def drain(self, count: str) -> None:
         for _ in range(int(count)):
             self.next()
+
+    def confirm_each(self, count: str) -> None:
+        for _ in range(int(count)):
+            self.next()
+            self.flush()
 
     def flush(self) -> None:
         if self.finished:
