@@ -90,7 +90,10 @@ static void act(cluster *c)
         cluster_call_at(c, c->handlers.act(c->handlers.ctx, cluster_now(c)));
     }
     for (size_t i = 0; i < c->node_count; i++) {
-        cluster_node_run(cluster_node(c, i));
+        sim_node *node = cluster_node(c, i);
+        if (c->handlers.needs_turn == NULL || c->handlers.needs_turn(c->handlers.ctx, node)) {
+            cluster_node_run(node);
+        }
     }
 }
 
