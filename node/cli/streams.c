@@ -123,7 +123,7 @@ bool tf_out_flush(const char *command, bool *broken_pipe)
     if (!tf_outlet_write(&streams.out) && streams.waiter != NULL) {
         wait_for_reader(streams.waiter);
     }
-    errno = streams.out.error;
+    errno = streams.out.error != 0 ? streams.out.error : tf_out_write_error();
     bool ok = errno == 0 && fflush(stdout) == 0 && ferror(stdout) == 0;
     *broken_pipe = !ok && errno == EPIPE;
     if (!ok && !*broken_pipe) {

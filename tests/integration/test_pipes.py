@@ -130,6 +130,16 @@ def test_commands_that_share_a_pipe_keep_short_lines_whole(world):
             program.succeeds()
 
 
+def test_failed_write_of_a_long_line_names_its_cause(world):
+    relay = world.relay()
+    for size in 1, 4095, 4096, 8192, 65_536:
+        world.pub(relay.uri, f"c{size}", "x" * size).succeeds()
+        for command in ["cat"], ["cat", "--raw"], ["sub", "--from", "first", "-n", "1"]:
+            with open("/dev/full", "wb") as full:
+                _, err = client(world, *command, relay.uri, f"c{size}", stdout=full).ends(lib.NEGATIVE)
+            assert "cannot write to stdout: No space left on device" in err, (size, command, err)
+
+
 def test_o14_sub_exits_when_its_reader_has_gone(world):
     relay = world.relay()
     world.pub(relay.uri, "c", "one").succeeds()
