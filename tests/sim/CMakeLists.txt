@@ -145,7 +145,7 @@ tf_library(tf_sim_narrow
 )
 target_link_options(tf_sim_narrow PUBLIC LINKER:--wrap=tf_connection_hello)
 tf_program(sim_scenario SOURCES narrow/sim_scenario.c LINK tf_sim_narrow)
-# `tests/run ci` runs these without sanitizers, which would take four times as long.
+# `tests/run all` runs these without sanitizers, which would take four times as long.
 tf_sim_case(sim_scenarios python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.py $<TARGET_FILE:sim_scenario>)
 set_tests_properties(sim_scenarios PROPERTIES LABELS scenarios TIMEOUT 1800)
 # No other short test measures what takes a metered uplink.
