@@ -6,11 +6,10 @@ if(NOT TF_HAS_MAKECONTEXT)
     return()
 endif()
 
-# tf_sim_case(<name> <program> <argument>...): runs a program with other arguments. Only `tests/run all` repeats
-# such a variant under the sanitizers.
+# tf_sim_case(<name> <program> <argument>...): runs a program with other arguments.
 function(tf_sim_case name program)
     add_test(NAME ${name} COMMAND ${program} ${ARGN})
-    set_tests_properties(${name} PROPERTIES LABELS "sim;variant" TIMEOUT 600)
+    set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT 600)
 endfunction()
 
 # The same for a case that is too slow for a quick build or for sanitizers. `tests/run all` runs it in a release build.
@@ -217,9 +216,6 @@ endif()
 tf_test(sim_nodes sim 1800 ${seeds} --jobs 2)
 set_tests_properties(sim_nodes PROPERTIES PROCESSORS 2)
 tf_sim_case(sim_nodes_no_echo_after_the_clock_steps_back sim_nodes --seed 53708629)
-# These judge costs and delays. The other simulations of links and uplinks run that code under the sanitizers.
-set_property(TEST sim_latency sim_link_bytes sim_link_costs sim_link_redundancy sim_narrow sim_narrow_loss
-                  sim_small_messages APPEND PROPERTY LABELS variant)
 # Those that take long come first, so that no processor waits for the last one.
 set_tests_properties(sim_disk sim_link_redundancy sim_refs_order sim_latency sim_cluster sim_uplinks sim_link_cases
                      PROPERTIES COST 10)
